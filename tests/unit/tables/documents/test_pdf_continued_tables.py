@@ -104,6 +104,38 @@ def test_other_pages_read_as_they_do_alone(pages):
     assert texts(*pages) == [texts(page)[0] for page in pages]
 
 
+ORDER = [["Item", "Size", "Count", "Price", "Amount"], ["Paper", "Large", "2", "3.00", "6.00"]]
+ORDER += [["Ink", "Small", "1", "9.00", "9.00"]]
+
+
+@pytest.mark.parametrize(
+    "first, second",
+    [
+        (ORDER, table([["Invoice", "", "", "", "1002"], *ORDER])),
+        (ORDER, typed("Terms apply.", 40, 700) + table([["Harbour Ltd", "", "", "", "2"]], top=40)),
+        (ORDER, table([["Account", "", "12345678"], ["Amount", "", "15.00"]])),
+        (ORDER, typed("Members", 40, 725, size=14) + table([["North", "", "120", "130"], ["South", "", "80", "95"]])),
+        (FIRST, table([["Monthly", "Card fee", "2.00"], ["Yearly", "Safe", "40.00"]])),
+    ],
+    ids=["next invoice", "page number", "payment slip", "new title", "no dates"],
+)
+def test_lines_that_only_share_the_margins_of_a_table_do_not_continue_it(first, second):
+    assert texts(table(first), second) == [*texts(table(first)), *texts(second)]
+
+
+def test_a_table_continues_below_its_repeated_title():
+    first = typed("Payments", 40, 725, size=14) + table(FIRST)
+    second = typed("Payments, continued", 40, 725, size=14) + table(CREDITS)
+    assert heading_of("12.00", texts(first, second)) == "Credit"
+
+
+def test_a_table_with_two_cells_in_each_row_continues():
+    first, second = ([row[1:] for row in rows] for rows in (FIRST, CREDITS))
+    assert (
+        heading_of("12.00", texts(table(first, lefts=(40, 300, 380)), table(second, lefts=(40, 300, 380)))) == "Credit"
+    )
+
+
 def test_a_report_that_is_typed_with_spaces_keeps_them():
     headings = "Date      Details        Debit     Credit"
     debit = "1 June    Water          31.40"

@@ -3,11 +3,13 @@
 A page alone does not show that all of its rows leave a column empty, as on a statement's page that has only payments.
 """
 
+import re
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from copy import copy
 from itertools import islice
 from operator import attrgetter
+from statistics import median_low
 from typing import Final
 
 from wsaios.tables.documents.pdf.faults import aligned_cells, squeezed
@@ -19,6 +21,8 @@ _MAX_MARGIN_LINES: Final = 12
 """How many lines a page's header or footer may have."""
 _MAX_HEADING_DISTANCE: Final = 4
 """A multiple of the font's size. A running head stands further from the first row."""
+_MIN_TITLE_SIZE: Final = 1.15
+"""A multiple of the size of the rows' font."""
 _MAX_SAMPLE_ROWS: Final = 20
 _MAX_OFFSET_CHARS: Final = 2
 
@@ -40,7 +44,7 @@ class ContinuedTables:
         page = len(self.texts)
         self.texts.append(text)
         if self._table is not None:
-            rest = self._table.extend(page, sections)
+            rest = self._table.extend(page, sections, self.texts[page - 1])
             if rest is not None:
                 if _line_count(rest) <= _MAX_MARGIN_LINES and _last_table(page, rest) is None:
                     return
@@ -69,13 +73,18 @@ class _Table:
         self._section = section
         self._headings = headings
 
-    def extend(self, page: int, sections: list[Section]) -> list[Section] | None:
-        """Add the rows at the top of a page, and return the sections after them. Return None if there are none."""
+    def extend(self, page: int, sections: list[Section], earlier_text: str) -> list[Section] | None:
+        """Add the rows at the top of a page, and return the sections after them. Return None if there are none.
+
+        `earlier_text` is that of the page before.
+        """
         above: list[Line] = []
         for number, section in enumerate(sections):
             for index, line in enumerate(section.lines):
                 if self._is_first_row(line):
                     if any(self._is_of_another_table(other, line) for other in above):
+                        return None
+                    if any(_is_new_title(other, line, earlier_text) for other in above):
                         return None
                     return [*self._add(page, section, index), *sections[number + 1 :]]
                 above.append(line)
@@ -129,9 +138,15 @@ class _Table:
         return aligned >= max(2, len(line) - 1)
 
     def _is_first_row(self, line: Line) -> bool:
-        """Return whether a row starts as earlier ones do, unlike the totals below a table."""
-        starts = [row[0] for row in self._rows[0] if len(row) >= len(self._rows[0][0])]
-        return self._is_row(line) and aligned_cells(line[:1], [self._headings[0], *starts]) > 0
+        """Return whether a row is like earlier ones, unlike totals, a label with its value, or a page's number."""
+        rows = self._rows[0]
+        if len(line) < min(_MIN_COLUMNS, median_low(map(len, rows))) or not self._is_row(line):
+            return False
+        starts = [row[0] for row in rows if len(row) >= len(rows[0]) and aligned_cells(line[:1], row[:1])]
+        if not starts:
+            return aligned_cells(line[:1], self._headings[:1]) > 0
+        # Where rows start with a date or a number, so must this one.
+        return _has_digit(line[0]) or 2 * sum(map(_has_digit, starts)) <= len(starts)
 
     def _is_of_another_table(self, line: Line, row: Line) -> bool:
         """Return whether a line above a row has headings, also repeated ones, or other columns."""
@@ -154,6 +169,19 @@ def _last_table(page: int, sections: list[Section]) -> _Table | None:
             is_last = _line_count(sections[number + 1 :]) <= _MAX_MARGIN_LINES
             return _Table(page, section, lines[start], rows) if is_last else None
     return None
+
+
+def _is_new_title(line: Line, row: Line, earlier_text: str) -> bool:
+    """Return whether a line is a title just above a row. One that repeats, as in "Payments (continued)", is not new."""
+    title = line[0]
+    is_near = row[0].baseline - title.baseline < _MAX_HEADING_DISTANCE * row[0].size
+    is_large = title.size >= _MIN_TITLE_SIZE * row[0].size
+    first_word = re.search(r"\w+", title.text)
+    return is_near and is_large and first_word is not None and first_word[0] not in earlier_text
+
+
+def _has_digit(cell: Span) -> bool:
+    return any(map(str.isdecimal, cell.text))
 
 
 def _are_headings(line: Line) -> bool:
