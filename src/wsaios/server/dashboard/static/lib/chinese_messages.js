@@ -191,9 +191,13 @@ export const CHINESE_MESSAGES = {
   "give only the JSON Schema inside it": "请只填写其中的 JSON Schema",
   "cannot be combined with {0}": "不能与{0}同时使用",
   "applies only with {0}": "须与{0}一起使用",
-  "an embedding model chooses exactly one label": "嵌入模型只能选择一个标签",
+  "an embedding model |chooses exactly one label": "嵌入模型只能选择一个标签",
+  "use a language model, or one run for each label with examples that say yes or no":
+    "请改用语言模型，或为每个标签单独运行一次，并在示例中注明是或否",
   "an embedding model chooses labels only in direct calls": "嵌入模型只能在直接调用中选择标签",
   "does not apply to {0}, which is |an embedding model": "不适用于嵌入模型 {0}",
+  "does not apply to {0}, which is |an embedding model| and |chooses exactly one label":
+    "不适用于嵌入模型 {0}，它只能选择一个标签",
   "{0} has no price": "{0} 未设价格",
   "give it one, or use {0}": "请为它设置价格，或改用 {0}",
   "must be a label and a share, such as fraud=0.9, not {0}": "应为“标签=比例”，例如 fraud=0.9，而不是 {0}",
