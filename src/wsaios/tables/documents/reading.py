@@ -31,6 +31,7 @@ DOCUMENT_SUFFIXES: Final = frozenset(
 )
 """The extensions that cannot stand beside tables. E-mails there are skipped, like files with an unknown extension."""
 _ONLY_WITH_OCR: Final = frozenset({".tif", ".tiff", ".bmp"})
+_OTHER_PHOTOS: Final = frozenset({".heic", ".heif", ".avif"})
 _PHOTO: Final = Document(failure="an image has no text", is_scan=True)
 
 
@@ -94,7 +95,7 @@ def read_document(content: Content, options: ReadingOptions) -> Document:
     name = content.name
     suffix = suffix_of(name)
     encoding = options.encoding
-    if options.ocr and suffix in _IMAGES | _ONLY_WITH_OCR:
+    if options.ocr and suffix in _IMAGES | _ONLY_WITH_OCR | _OTHER_PHOTOS:
         return _image(_bytes_of(content), name)
     if suffix in _IMAGES:
         return _PHOTO
@@ -138,6 +139,8 @@ def _bytes_of(content: Content) -> bytes:
 
 
 def _image(data: bytes, name: str) -> Document:
+    if (suffix := suffix_of(name)) in _OTHER_PHOTOS:
+        raise InputError(name, "", f"{suffix} files cannot be read; save it as JPEG")
     with _parsing(name, "image"):
         return pending(Document(pages=pages_of_image(data)), name)
 

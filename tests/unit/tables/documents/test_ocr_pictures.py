@@ -54,6 +54,14 @@ def test_transparency_becomes_white_and_16_bits_keep_their_contrast(pillow, rend
     assert rendered(deep, "a.tif").getextrema() == pytest.approx((25, 255), abs=2)
 
 
+def test_transparency_becomes_black_behind_white_letters(pillow, rendered):
+    image = pillow.new("RGBA", (32, 16))
+    image.paste("white", (0, 0, 16, 16))
+    assert rendered(image, "a.png").getextrema() == (0, 255)
+    image.paste("black", (0, 0, 8, 8))
+    assert rendered(image, "a.png").getpixel((31, 15)) == 255
+
+
 @pytest.mark.parametrize("name", ["a.jpg", "a.pdf"])
 def test_a_large_page_is_reduced_and_a_strip_is_widened(pillow, rendered, name):
     assert rendered(pillow.new("L", (4000, 3000)), name).size == pytest.approx((2000, 1500), abs=1)

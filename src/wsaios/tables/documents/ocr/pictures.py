@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any, Final
 
-from PIL import Image, ImageOps
+from PIL import Image, ImageOps, UnidentifiedImageError
 
 from wsaios.kernel.errors import InputError
 
@@ -19,17 +19,19 @@ _MAX_ASPECT: Final = 8
 _PDF_SCALE: Final = 200 / 72
 _MIN_PDF_SIDE: Final = 1200
 _JPEG_QUALITY: Final = 92
+_HALF_OPAQUE: Final = 127
+_LIGHT: Final = 200
 _FORMATS: Final = ("JPEG", "PNG", "GIF", "WEBP", "TIFF", "BMP")
 
 
 def picture_of_image(data: bytes, name: str, number: int) -> bytes:
     """Return a page of an image file, turned as its EXIF tag says. Raises `InputError`, and whatever Pillow raises."""
-    with _without_pillows_limit(), Image.open(io.BytesIO(data), formats=_FORMATS) as image:
+    with _without_pillows_limit(), _opened(data, name) as image:
         image.seek(number - 1)
         _check_pixels(name, *image.size)
         image.draft(None, _reduced_size(*image.size))  # a JPEG is then decoded at a lower resolution
         ImageOps.exif_transpose(image, in_place=True)
-        return _encoded(_on_white(image))
+        return _encoded(_opaque(image))
 
 
 def picture_of_pdf(data: bytes, name: str, number: int) -> bytes:
@@ -44,6 +46,14 @@ def picture_of_pdf(data: bytes, name: str, number: int) -> bytes:
         width, height = page.get_size()
         scale = min(max(_PDF_SCALE, _MIN_PDF_SIDE / max(width, height)), _largest_scale(width, height))
         return _encoded(page.render(scale, draw_annots=False, may_draw_forms=False).to_pil())
+
+
+def _opened(data: bytes, name: str) -> Image.Image:
+    try:
+        return Image.open(io.BytesIO(data), formats=_FORMATS)
+    except UnidentifiedImageError as error:
+        reason = "this is not a readable image, or has a format such as HEIC; save it as JPEG"
+        raise InputError(name, "", reason) from error
 
 
 @contextmanager
@@ -72,8 +82,8 @@ def _reduced_size(width: int, height: int) -> tuple[int, int]:
     return math.ceil(width * scale), math.ceil(height * scale)
 
 
-def _on_white(image: Image.Image) -> Image.Image:
-    """Return a reduced image with 8 bits per colour, and with white where it was transparent."""
+def _opaque(image: Image.Image) -> Image.Image:
+    """Return a reduced image with 8 bits per colour, and with a background where it was transparent."""
     if image.mode.startswith(("I", "F")):  # converting these would clip all but the darkest pixels to white
         image = image.convert("F")
         brightest: Any = image.getextrema()[1] or 1
@@ -84,8 +94,15 @@ def _on_white(image: Image.Image) -> Image.Image:
     image = image if image.mode == mode else image.convert(mode)
     image = image.resize(_reduced_size(*image.size), Image.Resampling.LANCZOS, reducing_gap=2)
     if mode == "RGBA":
-        return Image.alpha_composite(Image.new(mode, image.size, "white"), image).convert("RGB")
+        return Image.alpha_composite(Image.new(mode, image.size, _background(image)), image).convert("RGB")
     return image
+
+
+def _background(image: Image.Image) -> str:
+    """Return black if all that an RGBA image shows is light, like white letters, and otherwise white."""
+    is_shown = image.getchannel("A").point(lambda alpha: alpha > _HALF_OPAQUE)
+    counts = image.convert("L").histogram(is_shown)
+    return "black" if any(counts) and not any(counts[:_LIGHT]) else "white"
 
 
 def _encoded(image: Image.Image) -> bytes:
