@@ -37,6 +37,7 @@ _PICTURE: Final = "picture"
 PAGE_REQUEST: Final = BatchRequest(
     source="", out="", model=OCR_MODEL, prompt="Recognise this page.", attach=(_PICTURE,), keep_going=True
 )
+NOT_OFFERED: Final = "a service, or a scheduler of an earlier release, recognises no pages; use a ledger of your own"
 _PAGES_PER_BATCH: Final = 100
 """Their pictures are in memory together."""
 
@@ -126,8 +127,7 @@ def refusing_other_schedulers() -> Iterator[None]:
     try:
         yield
     except UnknownHandler as error:
-        reason = "a service, or a scheduler of an earlier release, recognises no pages; use a ledger of your own"
-        raise no_effect("ocr", reason) from error
+        raise no_effect("ocr", NOT_OFFERED) from error
 
 
 async def _run_batch(plan: BatchPlan, host: Host, listener: SilentProgress) -> Batch:

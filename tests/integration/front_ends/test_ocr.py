@@ -215,10 +215,28 @@ def test_a_mistake_or_a_missing_extra_is_reported_before_any_page_is_recognised(
     assert not recognised()
 
 
-def test_a_service_refuses_the_option(command, server, monkeypatch):
+def test_deleting_a_batch_says_that_its_pages_stay(command):
+    batch = command(*RUN, "--ocr", "--json")["id"]
+    assert 'the batches named "scanned pages"' in command("batch", "delete", batch)
+    [pages] = command("batch", "list", "--json")
+    assert "scanned pages" not in command("batch", "delete", pages["id"])
+    command(*RUN, "--ocr")
+    assert recognised() == [10, 10, 20, 20, 30, 30]
+
+
+def test_a_photo_in_another_format_is_told_which_to_use():
+    heic = b"\0\0\0\x18ftypheic\0\0\0\0mif1heic"
+    write({"photos/a.HEIC": heic, "photos/b.avif": heic.replace(b"heic", b"avif"), "photos/renamed.jpg": heic})
+    assert [row["error"].rpartition("; ")[2] for row in wsaios.map("photos", **OPTIONS)] == ["save it as JPEG"] * 3
+
+
+def test_a_service_refuses_the_option_even_if_no_file_is_a_scan(command, server, monkeypatch):
+    Path("in/a.png").unlink()
+    Path("in/c.tif").unlink()
     monkeypatch.setenv("WSAIOS_LEDGER", server.url)
     monkeypatch.setenv("WSAIOS_API_KEY", server.new_key(secrets.token_hex(8), "submitter"))
     assert "--ocr: a service" in command(*RUN, "--ocr", status=2)
+    assert "--ocr: a service" in command(*RUN, "--ocr", "--dry-run", status=2)
     assert "--ocr: a service" in command(*FLOW, "--ocr", status=2)
     with pytest.raises(InvalidInput, match="ocr: a service"):
         ask()

@@ -101,6 +101,8 @@ def delete(
                 print_json({"id": view.id, "deleted": rows})
             else:
                 print_lines([f"{view.id}: deleted with {amount(rows, 'row')}"])
+        if any(view.meta.get("ocr") for view in views):
+            print_stderr('the pictures and texts of --ocr stay until you also delete the batches named "scanned pages"')
         if advice := compact(ledger, not_erased):
             print_stderr(advice)
 

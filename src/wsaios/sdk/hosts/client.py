@@ -8,11 +8,15 @@ from msgspec.structs import replace
 
 from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.map.options import MapCall
+from wsaios.batches.page_batches import refusing_other_schedulers
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.supplied import Supplied
+from wsaios.inference.ocr_model import OCR_MODEL
 from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import InvalidInput, Unacknowledged
 from wsaios.kernel.message import option
-from wsaios.kernel.task import Batch
-from wsaios.scheduler.api.requests import A, BatchLookUp, BatchOpen, BatchResume, Request
+from wsaios.kernel.task import MODEL, Batch
+from wsaios.scheduler.api.requests import A, BatchLookUp, BatchOpen, BatchResume, HandlerOf, Request
 from wsaios.sdk.hosts.shared import SharedHost
 from wsaios.sdk.operations import Operations
 from wsaios.transport.encoding import plain
@@ -43,6 +47,13 @@ class ClientHost(SharedHost):
             key = _numbered(request.key, self._newest_number)
             return cast("A", await super().ask(replace(request, key=key)))
         return await super().ask(request)
+
+    async def stand_ins(self, call: MapCall) -> tuple[BatchRequest, Supplied]:
+        """Also refuse the option ``ocr`` if the scheduler lacks its model, whether or not the input has a scan."""
+        if call.request.ocr:
+            with refusing_other_schedulers():
+                await self.ask(HandlerOf(MODEL + OCR_MODEL))
+        return await super().stand_ins(call)
 
     async def _newest(self, key: str) -> FoundBatch | None:
         newest: FoundBatch | None = None

@@ -15,7 +15,7 @@ from wsaios.batches.costs.estimate import estimate_plan
 from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.batches.map.job import HANDLER_WAIT_S, MapJob
 from wsaios.batches.map.options import MapCall, RunOptions
-from wsaios.batches.page_batches import PAGE_REQUEST, PageBatches, Planner, refusing_other_schedulers
+from wsaios.batches.page_batches import PAGE_REQUEST, PageBatches, Planner
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.stored_texts import TextFinder
@@ -130,8 +130,7 @@ class SharedHost(Host):
     @asynccontextmanager
     async def _host_of_pages(self, plan_pages: Planner) -> AsyncIterator[tuple[BatchPlan, Host]]:
         host = self._sibling()
-        with refusing_other_schedulers():
-            request, supplied = await host.stand_ins(MapCall(PAGE_REQUEST, RunOptions(), {}, {}))
+        request, supplied = await host.stand_ins(MapCall(PAGE_REQUEST, RunOptions(), {}, {}))
         yield await asyncio.to_thread(plan_pages, request, supplied), host
 
     async def stand_ins(self, call: MapCall) -> tuple[BatchRequest, Supplied]:

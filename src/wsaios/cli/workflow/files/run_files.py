@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from wsaios.batches.page_batches import NOT_OFFERED
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.cli.workflow.files.inputs import InputFiles
 from wsaios.cli.workflow.files.options import FileOptions
@@ -14,6 +15,7 @@ from wsaios.cli.workflow.files.stored_texts import RunTexts
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.ledger.location import is_service
 from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.workflow_command.input_documents import FileInput
 from wsaios.sdk.workflow_loader import name_in
@@ -38,6 +40,8 @@ class RunFiles:
             later = "when the run has finished, write its output with: wsaios workflow run RUN --out FILE"
             raise InvalidInput(option("out"), "cannot be used with " + option("detach") + "; " + later)
         self._ledger = ledger_from(Path.cwd(), ledger)
+        if options.ocr and is_service(self._ledger):
+            raise InvalidInput(option("ocr"), NOT_OFFERED)
         self._detach = detach
         self.output = (
             None if options.out is None else OutputFile(options.out, self._ledger, overwrite=options.overwrite)
