@@ -4,7 +4,7 @@ import math
 import random
 from collections.abc import Mapping
 from statistics import fmean
-from typing import Any, NamedTuple, get_args
+from typing import Any, get_args
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.estimate import Estimate
@@ -14,11 +14,6 @@ from wsaios.kernel.ports.search import Question
 from wsaios.scheduler.search.suggest import sampler_of, suggest
 
 _MIN_SIZE = 2
-
-
-class _Trial(NamedTuple):
-    params: dict[str, Any]
-    value: float | None
 
 
 class Search:
@@ -48,7 +43,8 @@ class Search:
         self._size = size
         self._rng = random.Random(seed)  # noqa: S311  # not for secrets
         self._asked: set[bytes] = set()
-        self._trials: list[_Trial] = []
+        # Each trial's parameters and value. These are plain tuples, as in the searches that programs have pickled.
+        self._trials: list[tuple[dict[str, Any], float | None]] = []
 
     def ask(self) -> dict[str, Any]:
         """Return the parameters to try next. Their result may be told later, in any order, or never."""
@@ -65,7 +61,7 @@ class Search:
         """
         if not self._strategy.holds(params):
             raise InvalidInput("params", f"{params!r:.200} is not in the space")
-        self._trials.append(_Trial(dict(params), value if value is not None and math.isfinite(value) else None))
+        self._trials.append((dict(params), value if value is not None and math.isfinite(value) else None))
 
     @property
     def best(self) -> tuple[dict[str, Any], float] | None:
@@ -78,17 +74,18 @@ class Search:
     def _estimates(self) -> list[Estimate]:
         """Return an estimate for each setting that has been tried, best first."""
         key = self._strategy.key
-        successes = [trial.value for trial in self._trials if trial.value is not None] or [0.0]
+        successes = [value for _, value in self._trials if value is not None] or [0.0]
         # A failure counts as clearly worse than the worst success.
         failure_reward = min(successes) - (max(successes) - min(successes) or 1.0)
         numbers_by_setting: dict[bytes, list[int]] = {}
-        for number, trial in enumerate(self._trials):
-            numbers_by_setting.setdefault(setting_key(key, trial.params), []).append(number)
+        for number, (params, _) in enumerate(self._trials):
+            numbers_by_setting.setdefault(setting_key(key, params), []).append(number)
         estimates = []
         for numbers in numbers_by_setting.values():
             trials = [self._trials[number] for number in numbers]
-            values = [trial.value for trial in trials if trial.value is not None]
+            params, _ = trials[0]
+            values = [value for _, value in trials if value is not None]
             reward = fmean(values + [failure_reward] * (len(trials) - len(values)))
             mean_value = fmean(values) if values else None
-            estimates.append(Estimate(key, trials[0].params, reward, len(trials), numbers, mean_value))
+            estimates.append(Estimate(key, params, reward, len(trials), numbers, mean_value))
         return sorted(estimates, key=lambda estimate: -estimate.reward)

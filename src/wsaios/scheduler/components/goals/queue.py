@@ -59,7 +59,8 @@ class GoalQueue:
         self._progress: dict[str, Progress] = {}
         self._loaded = False
         self._goals: dict[str, Goal] = {}
-        self._heap: list[tuple[int, int, str]] = []
+        # A heap. Programs may have pickled a queue, so the attributes keep their names.
+        self._order: list[tuple[int, int, str]] = []
         # The unknown ids that were passed to `finish` before `load`, as an ordered set.
         self._finish_on_load: dict[str, None] = {}
         # The goals that were added before `load` with only a budget or a deadline, each with the given priority.
@@ -119,12 +120,12 @@ class GoalQueue:
 
     def get_next(self) -> NextGoal | None:
         """Return the first active goal without removing it, or None if no goal is active."""
-        while self._heap:
-            _, _, key = self._heap[0]
+        while self._order:
+            _, _, key = self._order[0]
             goal = self._goals.get(key)
-            if goal is not None and goal.state == "active" and _rank(goal) == self._heap[0]:
+            if goal is not None and goal.state == "active" and _rank(goal) == self._order[0]:
                 return {"id": goal.id, "desc": goal.desc, "priority": goal.priority, "done": goal.done}
-            heapq.heappop(self._heap)
+            heapq.heappop(self._order)
         return None
 
     def finish(self, goal: str) -> None:
@@ -274,16 +275,16 @@ class GoalQueue:
     def _store(self, goal: Goal) -> None:
         self._goals[goal.id] = goal
         if not goal.done:
-            heapq.heappush(self._heap, _rank(goal))
-            if len(self._heap) > 2 * len(self._goals) + _COMPACT_ABOVE:
+            heapq.heappush(self._order, _rank(goal))
+            if len(self._order) > 2 * len(self._goals) + _COMPACT_ABOVE:
                 self._compact()
         if self._sink is not None:
             self._sink(Change(self.component, goal.id, msgspec.to_builtins(goal)))
 
     def _compact(self) -> None:
         # Stale entries stay in the heap until they reach the top, so goals that change often would fill it.
-        self._heap = [_rank(goal) for goal in self._goals.values() if not goal.done]
-        heapq.heapify(self._heap)
+        self._order = [_rank(goal) for goal in self._goals.values() if not goal.done]
+        heapq.heapify(self._order)
 
 
 def _view(goal: Goal, progress: Progress) -> GoalView:

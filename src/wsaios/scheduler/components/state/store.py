@@ -51,15 +51,16 @@ class StateStore:
     component: Final = STATE
 
     def __init__(self, *, sink: Sink | None = None, notify: Notify | None = None) -> None:
+        # Programs may have pickled a store, so these attributes keep their names.
         self._sink = sink
         self._notify = notify or self._notify_now
         self._tree = FactTree()
         self._watches: list[Watch] = []
         self._loaded = False
-        self._watcher_depth = 0
+        self._chain = 0  # how many watchers are running, each called by a write of the one before
         self._delete_on_load: dict[str, None] = {}
-        self._recent_keys: deque[str] = deque(maxlen=_RECENT_KEYS)
-        self._write_count = 0
+        self._recent: deque[str] = deque(maxlen=_RECENT_KEYS)
+        self._mark = 0  # counts the writes
         self.watch_failures: deque[WatchFailure] = deque(maxlen=FAILURES_KEPT)
 
     def get(self, key: str, default: JsonValue = None) -> JsonValue:
@@ -147,9 +148,9 @@ class StateStore:
         Pass the returned marker to the next call. If `mark` is None or too old, the keys are None, which means that any
         key may have changed.
         """
-        if mark is None or not 0 <= self._write_count - mark <= len(self._recent_keys):
-            return self._write_count, None
-        return self._write_count, list(islice(reversed(self._recent_keys), self._write_count - mark))
+        if mark is None or not 0 <= self._mark - mark <= len(self._recent):
+            return self._mark, None
+        return self._mark, list(islice(reversed(self._recent), self._mark - mark))
 
     def snapshot(self) -> dict[str, JsonValue]:
         """Return a deep copy of the whole state."""
@@ -189,8 +190,8 @@ class StateStore:
             tree.restore(
                 key.split("."), Fact(checked(fact.value, f"stored state {key!r}"), fact.version, fact.revision)
             )
-        self._recent_keys.clear()
-        self._write_count += 1
+        self._recent.clear()
+        self._mark += 1
         deleted = self._delete_on_load
         self._delete_on_load = {}
         for key in deleted:
@@ -229,8 +230,8 @@ class StateStore:
         self._emit(tree.write(to_store))
         for (parts, _), extent in zip(to_store, extents, strict=True):
             # A write that creates or removes the dicts above its key changes those too.
-            self._recent_keys.append(".".join(parts[: min(extent, tree.extent(parts))]))
-        self._write_count += len(to_store)
+            self._recent.append(".".join(parts[: min(extent, tree.extent(parts))]))
+        self._mark += len(to_store)
         self._notify_all(writes, before)
 
     def _emit(self, changes: FactChanges) -> None:
@@ -260,14 +261,14 @@ class StateStore:
             self.watch_failures.append(WatchFailure(callback, key, error))
 
     def _call_watcher(self, callback: Callback, key: str, old: JsonValue, new: JsonValue) -> None:
-        if self._watcher_depth == MAX_CHAIN:
+        if self._chain == MAX_CHAIN:
             msg = f"watcher not called: watchers triggered each other {MAX_CHAIN} times in a row"
             raise RecursionError(msg)
-        self._watcher_depth += 1
+        self._chain += 1
         try:
             callback(key, old, new)
         finally:
-            self._watcher_depth -= 1
+            self._chain -= 1
 
 
 def _checked_edit(key: str, value: object) -> _Edit:
