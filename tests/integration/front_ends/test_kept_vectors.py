@@ -64,15 +64,40 @@ def cache_entries():
         return ledger.execute("SELECT count(*) FROM record WHERE collection = 'model_cache'").fetchone()[0]
 
 
-def test_other_examples_and_labels_send_no_text_again(provider):
+def test_other_examples_and_labels_send_no_row_or_example_again(provider):
     first = label(ROWS, model="vectors", examples=EXAMPLES)
     second = label(ROWS, model="vectors", examples=SWAPPED)
     third = label(ROWS, model="vectors", labels=["north", "east"])
     assert [row["result"] for row in first] == [row["result"] for row in third] == ["east", "north"]
     assert [row["result"] for row in label(ROWS, model="vectors")] == [VECTORS["a"], VECTORS["b"]]
-    assert embedded(provider) == Counter(list(VECTORS))
+    assert [embedded(provider)[row["text"]] for row in (*ROWS, *EXAMPLES)] == [1, 1, 1, 1]
     uncached = label(ROWS, model="openai:embed", cache=False, examples=SWAPPED)
     assert second == uncached != first
+
+
+@pytest.mark.parametrize("name, padding", [("second", []), ("first", [0])])
+def test_the_vectors_of_a_servers_earlier_model_are_replaced(provider, name, padding):
+    def answer_as(model, vector_of):
+        def script(request):
+            data = [{"embedding": vector_of(VECTORS[text])} for text in request.body["input"]]
+            return Reply(200, {"model": model, "data": data})
+
+        provider.script = script
+
+    answer_as("first", list)
+    label(ROWS, model="vectors", labels=["east", "north"])
+    answer_as(name, lambda vector: [vector[1], vector[0], vector[2], *padding])
+    assert [row["result"] for row in label(ROWS, model="vectors", labels=["e", "n"])] == ["e", "n"]
+    assert [row["result"] for row in label(ROWS, model="vectors", labels=["north", "east"])] == ["east", "north"]
+    assert embedded(provider)["a"] == 2
+
+
+def test_a_row_whose_vector_was_unusable_is_embedded_again(monkeypatch):
+    options = {"model": "vectors", "labels": ["east", "north"]}
+    with monkeypatch.context() as patch:
+        patch.setitem(VECTORS, "b", [1, 2])
+        assert [row["result"] for row in label(ROWS, **options)] == ["east", None]
+    assert [row["result"] for row in label(ROWS, **options, retry_failed=True)] == ["east", "north"]
 
 
 def test_only_rows_count_as_hits(command, tmp_path):

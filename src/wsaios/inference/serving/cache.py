@@ -30,6 +30,8 @@ _ALSO_STORED: Final = ("thinking", "tool_calls", "logprobs", "prompt_cut")
 _FIRST_ORIGIN_FIELDS: Final = 5
 _LISTED_ORIGIN_FIELDS: Final = 7
 _InFlight = dict[str, asyncio.Future[Answer | None]]
+IsUsable = Callable[[ModelInput, ModelOutput], bool]
+"""Returns whether a stored answer may be given for an input. If not, the model is asked, and its answer replaces it."""
 
 
 class AnswerCache:
@@ -62,21 +64,32 @@ class AnswerCache:
         A request that is already in flight is awaited rather than sent again, unless it fails. The input of a `fresh`
         attempt is always sent, and its answer replaces the stored one.
         """
-        answers, hits = await self._answer(call, inputs, attempts, self._in_flight)
+        answers, hits = await self._answer(call, inputs, attempts, self._in_flight, lambda _given, _stored: True)
         self.hits += hits
         return answers
 
     async def vectors(
-        self, call: Call, inputs: Sequence[ModelInput], attempts: Sequence[Attempt], *, counts_hits: bool
+        self,
+        call: Call,
+        attempts: Sequence[Attempt],
+        inputs: Sequence[ModelInput],
+        is_usable: IsUsable,
+        *,
+        counts_hits: bool,
     ) -> list[Answer]:
         """Do what `answer` does, for the vectors from which labels are chosen. It may be called inside `answer`."""
-        answers, hits = await self._answer(call, inputs, attempts, self._vectors_in_flight)
+        answers, hits = await self._answer(call, inputs, attempts, self._vectors_in_flight, is_usable)
         if counts_hits:
             self.hits += hits
         return answers
 
     async def _answer(
-        self, call: Call, inputs: Sequence[ModelInput], attempts: Sequence[Attempt], in_flight: _InFlight
+        self,
+        call: Call,
+        inputs: Sequence[ModelInput],
+        attempts: Sequence[Attempt],
+        in_flight: _InFlight,
+        is_usable: IsUsable,
     ) -> tuple[list[Answer], int]:
         """Return the answers and the number of hits. Several inputs may have one row, as the texts of examples do."""
         keys = await self._keys([(attempts[given.row].tenant, given) for given in inputs])
@@ -89,13 +102,18 @@ class AnswerCache:
             await self.keep(outputs, batches)
         if others := [at for at in range(len(inputs)) if at not in answers]:
             distinct = {keys[at]: inputs[at] for at in others}
-            by_key, asked = await self._answer_once(call, distinct, batches, in_flight)
+            by_key, asked = await self._answer_once(call, distinct, batches, in_flight, is_usable)
             answers |= {at: by_key[keys[at]] for at in others}
             hits = sum(isinstance(answers[at], ModelOutput) for at in others) - asked
         return [answers[at] for at in range(len(inputs))], hits
 
     async def _answer_once(
-        self, call: Call, inputs: Mapping[str, ModelInput], batches: Mapping[str, int], in_flight: _InFlight
+        self,
+        call: Call,
+        inputs: Mapping[str, ModelInput],
+        batches: Mapping[str, int],
+        in_flight: _InFlight,
+        is_usable: IsUsable,
     ) -> tuple[dict[str, Answer], int]:
         """Return the answer for each key, and how many of them `call` has answered successfully."""
         awaited = {key: in_flight[key] for key in inputs if key in in_flight}
@@ -104,7 +122,7 @@ class AnswerCache:
         answers: dict[str, Answer] = {}
         asked: set[str] = set()
         try:
-            answers = await self._find_or_ask(call, own, batches, asked)
+            answers = await self._find_or_ask(call, own, batches, asked, is_usable)
         finally:
             for key in own:
                 in_flight.pop(key).set_result(answers.get(key))
@@ -112,7 +130,7 @@ class AnswerCache:
             if isinstance(answer := await asyncio.shield(future), ModelOutput) and is_reusable(answer):
                 answers[key] = answer
         unanswered = {key: inputs[key] for key in awaited if key not in answers}
-        answers |= await self._find_or_ask(call, unanswered, batches, asked)
+        answers |= await self._find_or_ask(call, unanswered, batches, asked, is_usable)
         marked = {key: shared(output) if isinstance(output, ModelOutput) else output for key, output in answers.items()}
         return marked, len(asked)
 
@@ -161,10 +179,16 @@ class AnswerCache:
         return {}
 
     async def _find_or_ask(
-        self, call: Call, inputs: Mapping[str, ModelInput], batches: Mapping[str, int], asked: set[str]
+        self,
+        call: Call,
+        inputs: Mapping[str, ModelInput],
+        batches: Mapping[str, int],
+        asked: set[str],
+        is_usable: IsUsable,
     ) -> dict[str, Answer]:
         """Return an answer for each key, and add to `asked` the keys that `call` answered successfully."""
-        answers = dict[str, Answer](await self._find(inputs))
+        stored = await self._find(inputs)
+        answers: dict[str, Answer] = {key: output for key, output in stored.items() if is_usable(inputs[key], output)}
         if missing := [key for key in inputs if key not in answers]:
             answers |= zip(missing, await call([inputs[key] for key in missing]), strict=True)
             outputs = {key: answer for key in missing if isinstance(answer := answers[key], ModelOutput)}

@@ -3,16 +3,27 @@
 import asyncio
 from array import array
 from collections import defaultdict
-from collections.abc import Sequence
-from functools import lru_cache
+from collections.abc import Awaitable, Mapping, Sequence
+from functools import lru_cache, partial
+from typing import Protocol
 
 import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.labels import labels_in
 from wsaios.inference.nearest_label import KEPT_LABEL_SETS, LabelSet, Vector
+from wsaios.inference.serving.cache import IsUsable
 from wsaios.inference.serving.calls import Answer, Call
-from wsaios.kernel.ports.model import ModelInput, UnusableAnswer
+from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
+
+
+class CachedCall(Protocol):
+    """`AnswerCache.vectors` for one call."""
+
+    def __call__(
+        self, inputs: Sequence[ModelInput], is_usable: IsUsable, *, counts_hits: bool
+    ) -> Awaitable[Sequence[Answer]]:
+        """Return each input's vector: the stored one if it is usable, or else a new one."""
 
 
 class _ServedLabels:
@@ -22,14 +33,22 @@ class _ServedLabels:
         schema, _ = msgspec.json.decode(key)
         self.labels = LabelSet(labels_in(schema) or {}, examples)
         self._vectors: dict[str, Vector] = {}
+        self._vector_space: tuple[str, int] | None = None
         self._is_fitted = False
         self._lock = asyncio.Lock()
 
-    async def fit(self, call: Call, payer: ModelInput, batch_size: int) -> Exception | None:
-        """Embed the texts that have no vector yet, and charge the row of `payer`. Return the model's error, if any."""
+    async def fit(self, call: Call, cached: CachedCall | None, payer: ModelInput, batch_size: int) -> Exception | None:
+        """Embed the texts that have no vector yet, and charge the row of `payer`. Return the model's error, if any.
+
+        The first label never comes from the cache. Its vector shows which model the server has now.
+        """
         async with self._lock:
             if self._is_fitted:
                 return None
+            if cached is not None:
+                if not self._vectors and (error := await self._embed(call, payer, self.labels.texts[:1])) is not None:
+                    return error
+                call = partial(cached, is_usable=lambda _, stored: self.is_comparable(stored), counts_hits=False)
             missing = [text for text in dict.fromkeys(self.labels.texts) if text not in self._vectors]
             for first in range(0, len(missing), batch_size):
                 if (error := await self._embed(call, payer, missing[first : first + batch_size])) is not None:
@@ -47,7 +66,12 @@ class _ServedLabels:
                 error = answer
             else:
                 self._vectors[text] = array("d", answer.value)
+                self._vector_space = self._vector_space or _vector_space(answer)
         return error
+
+    def is_comparable(self, vector: ModelOutput) -> bool:
+        """Return whether a vector comes from the same model as that of the first label."""
+        return _vector_space(vector) == self._vector_space
 
     def labelled(self, answer: Answer) -> Answer:
         """Return an answer with its label in place of its vector."""
@@ -67,11 +91,11 @@ class EmbeddedLabels:
         self._served_labels = lru_cache(KEPT_LABEL_SETS)(_ServedLabels)
 
     async def answer(
-        self, embed_rows: Call, embed_labels: Call, inputs: Sequence[ModelInput], batch_size: int
+        self, call: Call, cached: CachedCall | None, inputs: Sequence[ModelInput], batch_size: int
     ) -> list[Answer]:
         """Return the label for each input that has labels, and the vector of any other.
 
-        `embed_labels` also gets the examples, `batch_size` at a time, however few the inputs are.
+        Examples are embedded `batch_size` at a time, however few the inputs are.
         """
         groups = defaultdict[_ServedLabels, list[int]](list)
         answers: dict[int, Answer] = {}
@@ -87,15 +111,28 @@ class EmbeddedLabels:
             payer = inputs[rows[0]]
             # Labels alone are few, and a server may take no more texts than this call has.
             size = batch_size if payer.examples else len(inputs)
-            if (error := await served.fit(embed_labels, payer, size)) is not None:
+            if (error := await served.fit(call, cached, payer, size)) is not None:
                 answers |= dict.fromkeys(rows, error)
         if asked := [at for at in range(len(inputs)) if at not in answers]:
-            answers |= zip(asked, await embed_rows([_for_vector(inputs[at]) for at in asked]), strict=True)
+            if cached is not None:
+                labels_by_row = {inputs[at].row: served for served, rows in groups.items() for at in rows}
+                call = partial(cached, is_usable=partial(_suits_labels, labels_by_row), counts_hits=True)
+            answers |= zip(asked, await call([_for_vector(inputs[at]) for at in asked]), strict=True)
         for served, rows in groups.items():
             for at in rows:
                 answers[at] = served.labelled(answers[at])
                 await asyncio.sleep(0)  # thousands of labels take milliseconds for each row
         return [answers[at] for at in range(len(inputs))]
+
+
+def _vector_space(vector: ModelOutput) -> tuple[str, int]:
+    """Return what tells the vectors of two models apart: the model's name in the response, and their length."""
+    return "" if vector.origin is None else vector.origin.version, len(vector.value)
+
+
+def _suits_labels(labels_by_row: Mapping[int, _ServedLabels], given: ModelInput, stored: ModelOutput) -> bool:
+    """Return whether a stored vector can be compared with the labels of its row, if that has any."""
+    return given.row not in labels_by_row or labels_by_row[given.row].is_comparable(stored)
 
 
 def _for_vector(given: ModelInput) -> ModelInput:

@@ -99,10 +99,8 @@ def _read_vectors(
 
     if backend.chooses_labels or not _has_schemas(inputs):
         return rounded(inputs)
-    if cache is None:
-        return labels.answer(rounded, rounded, inputs, call.batch_size)
-    cached = partial(cache.vectors, rounded, attempts=call.attempts)
-    return labels.answer(partial(cached, counts_hits=True), partial(cached, counts_hits=False), inputs, call.batch_size)
+    cached = None if cache is None else partial(cache.vectors, rounded, call.attempts)
+    return labels.answer(rounded, cached, inputs, call.batch_size)
 
 
 def _confine_to_tenant(
