@@ -20,6 +20,8 @@ _ORDINALS: Final = re.compile(r"(?:(?<!\w)-)?\d+|(?<=[ _-])(?:[a-z]|[ivx]+)[-+]?
 """What tells apart the labels of a series, such as ``level 2``, ``-1`` and ``type b``."""
 _MAX_RARE_EXAMPLES: Final = 5
 _TIMES_AS_COMMON: Final = 3
+_MAX_COMMON_LABELS: Final = 200
+"""Each rare label is compared with only so many, because a table may have thousands of both."""
 _MIN_CHARS_FOR_TYPO: Final = 4
 _MIN_CHARS_FOR_TWO_TYPOS: Final = 8
 
@@ -27,7 +29,7 @@ _MIN_CHARS_FOR_TWO_TYPOS: Final = 8
 def label_warnings(counts: Mapping[str, int], source: str) -> Iterator[str]:
     """Yield a warning for each label that looks like an empty cell, a typo or two labels. `counts` are its examples."""
     by_count = sorted(counts, key=counts.__getitem__, reverse=True)
-    common = [label for label in by_count if counts[label] >= _TIMES_AS_COMMON]
+    common = [label for label in by_count[:_MAX_COMMON_LABELS] if counts[label] >= _TIMES_AS_COMMON]
     by_form = {folded_label(label): label for label in counts}
     commonest_of_width = {_half_width(label): label for label in reversed(by_count)}
     keep = ", or else list the labels in " + option("labels")
