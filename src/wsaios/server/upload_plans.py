@@ -122,7 +122,8 @@ def preview_file(form: UploadForm) -> FilePreview:
     prompts = template and Prompts(LANGUAGE_MODEL, template=Template.parse(template, "prompt", allow_constant=True))
     wanted = (*wanted_columns(form.mapping, id_column, frozenset(), None, prompts), *form.attach)
     table = _file(form).table(form.reading, wanted, text_column(wanted, id_column))
-    table.set_used_columns((*wanted_columns(form.mapping, None, frozenset(), None, prompts), *form.attach))
+    used = (*wanted_columns(form.mapping, None, frozenset(), None, prompts), *form.attach)
+    table.set_used_columns(used, filter(None, [id_column]) if prompts else wanted)
     return _preview(table, _SEARCHED_ROWS)
 
 

@@ -102,9 +102,9 @@ class JoinedTable(InputTable):
         self.findings.adjusted.update(*(table.findings.adjusted for table in self._parts))
         return super().reading()
 
-    def set_used_columns(self, names: Iterable[str]) -> None:
+    def set_used_columns(self, names: Iterable[str], needed: Iterable[str] = ()) -> None:
         """Name them for every part."""
-        super().set_used_columns(names)
+        super().set_used_columns(names, needed)
         for part in self._parts:
             part.set_used_columns(self._used_columns)
 

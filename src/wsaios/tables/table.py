@@ -142,12 +142,14 @@ class Table:
         """What was detected or skipped so far, as lines for the user."""
         return [f"{self.name}: " + note for note in self.findings.notes.values()]
 
-    def set_used_columns(self, names: Iterable[str]) -> None:
+    def set_used_columns(self, names: Iterable[str], needed: Iterable[str] = ()) -> None:
         """Name the wanted columns whose values are sent, unlike ids. Call it before any row is read.
 
-        Only if an unnamed first column is among them does a value there alone make a row.
+        Only if an unnamed first column is among them does a value there alone make a row. It makes none if another
+        column is `needed`, since such a row would be refused.
         """
-        self._used_columns = tuple(names)
+        needs_other_column = any(not matches([UNNAMED_FIRST], [name]) for name in needed)
+        self._used_columns = () if needs_other_column else tuple(names)
 
     @property
     def _uses_first(self) -> bool:

@@ -21,6 +21,7 @@ from wsaios.tables.excel import rows as excel_rows
 from wsaios.tables.table import Table
 
 HALF_LABELLED = [["", "topic"], ["charged twice", "billing"], ["late", ""], ["", ""], ["crushed", "delivery"]]
+WITH_FOOTNOTE = [["", "code", "sales"], ["North", "N", "1"], ["South", "S", "2"], ["Source: our accounts", "", ""]]
 
 
 @pytest.fixture(autouse=True)
@@ -177,6 +178,19 @@ def test_a_footnote_in_an_unnamed_column_of_ids_stays_out(command):
     write("in.csv", HALF_LABELLED)
     run = ("batch", "run", "in.csv", "--model", "chat", "--prompt", "{topic}", "--id", "column 1", "--out", "out.csv")
     assert command(*run, "--json", "--quiet")["rows"] == 2
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ["--model", "chat", "--prompt", "{column 1}: {sales}", "--id", "code"],
+        ["--handler", "regions:describe", "--map", "name=column 1", "--map", "sales=sales"],
+    ],
+)
+def test_a_footnote_stays_out_if_a_row_needs_another_column(command, options):
+    write("in.csv", WITH_FOOTNOTE)
+    Path("regions.py").write_text("def describe(name: str, sales: int):\n    return f'{name}: {sales}'\n")
+    assert command("batch", "run", "in.csv", *options, "--out", "out.csv", "--json", "--quiet")["succeeded"] == 2
 
 
 def test_an_export_has_the_rows_that_its_batch_had(command):

@@ -411,7 +411,9 @@ def prepare(
     table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
     check_ocr(request, table)
     prompt_columns = wanted_columns(columns, None, required, accepted, prompts)
-    table.set_used_columns((*prompt_columns, *request.attach))
+    # A handler may need a value in each of its columns, and a row cannot do without its id.
+    needed = [*(wanted if prompts is None else ()), *filter(None, [request.id_column])]
+    table.set_used_columns((*prompt_columns, *request.attach), needed)
     attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
     schema = result_schema(request.stages, prompts, models.served)
     note_fields(request, models, on_note, quiet=given.quiet)

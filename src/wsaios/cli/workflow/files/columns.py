@@ -35,6 +35,7 @@ class ExpectedColumns:
     Attributes:
         wanted: The columns that the reader looks for, the main one first.
         used: Those of them that prompts and arguments have.
+        needed: Those in which a row may need a value: arguments, ids, and declared columns that are no texts.
         has_numbers: Whether a column is declared as a number.
     """
 
@@ -45,9 +46,11 @@ class ExpectedColumns:
         prompts = [(step, _placeholders(step)) for step in steps]
         self._prompts = {step.id: prompt for step, prompt in prompts if prompt.columns and not step.when}
         placeholders = (column for _, prompt in prompts for column in prompt.wanted)
-        fields = (column for step in steps for column in _item_fields(step, language))
-        ids = (column for step in steps if isinstance(column := step.batch_options.get("id_column"), str))
+        fields = [column for step in steps for column in _item_fields(step, language)]
+        ids = [column for step in steps if isinstance(column := step.batch_options.get("id_column"), str)]
+        typed = (column for column, kinds in self._types.items() if {"string", "null"}.isdisjoint(kinds))
         self.used = (*placeholders, *fields)
+        self.needed = (*fields, *ids, *typed)
         self.wanted = tuple(dict.fromkeys((*self.used, *self._types, *ids)))
         self.has_numbers = any({"integer", "number"} & set(kinds) for kinds in self._types.values())
         # Every argument allows None, so that `values` can say how to allow an empty cell in a definition.

@@ -109,7 +109,7 @@ class InputFiles:
     def _rows(self, name: str, columns: ExpectedColumns, *, is_sent: bool) -> list[dict[str, Any]]:
         source = self._open(name)
         table = source.table(self._reading, columns.wanted, columns.wanted[0] if columns.wanted else TEXT_COLUMN)
-        table.set_used_columns(columns.used)
+        table.set_used_columns(columns.used, columns.needed)
         display = progress_for(quiet=False, spelling=flag_spelling)
         progress = reading_progress(display)
         readable: list[Row] = []
