@@ -162,6 +162,12 @@ def test_a_setting_that_cannot_reach_the_workers_model_is_refused(cluster, optio
         wsaios.map([{"prompt": "tea"}], lane=cluster.lane, ledger=cluster.ledger, **options)
 
 
+def test_the_cache_is_refused_for_a_workers_built_in_model_without_advice_to_declare_it(cluster):
+    cluster.configure("")
+    with pytest.raises(InvalidInput, match="a built-in model on workers keeps no vectors; leave this out"):
+        wsaios.map([{"text": "tea"}], model="all-MiniLM-L6-v2", cache=True, lane=cluster.lane, ledger=cluster.ledger)
+
+
 async def test_map_gives_up_if_no_worker_describes_its_handler(cluster, monkeypatch):
     cluster.configure('handlers = ["far:ship"]\n')
     for module in ("batches.map.job", "sdk.hosts.shared"):

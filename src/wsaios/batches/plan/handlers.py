@@ -102,6 +102,8 @@ def check_model_settings(request: BatchRequest, models: Models) -> None:
         if request.model not in models.served:
             raise no_effect(name, "applies only to a model that is not built in; to limit calls, use " + option("rate"))
     if request.model is not None and _remote_lane(request, models):
+        if request.cache and request.model not in models.served:
+            raise no_effect("cache", "a built-in model on workers keeps no vectors; leave this out")
         refuse_model_settings(models.config.models.get(request.model), base_url=request.base_url, cache=request.cache)
     if request.api_key is not None and _remote_lane(request, models):
         raise no_effect("api_key", f"does not reach workers; on them, {KEY_ADVICE}")
