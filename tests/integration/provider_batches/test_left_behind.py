@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 import wsaios
+from tests.acceptance.model_service import chat
 from tests.forking import forked
 from tests.integration.provider_batches.helpers import rows_of
 from wsaios.kernel.errors import BatchStopped
@@ -35,3 +36,18 @@ def test_a_changed_call_of_map_says_so_too(openai, capsys):
         with pytest.raises(BatchStopped):
             wsaios.map(rows_of(2), model="chat", prompt=prompt, provider_batch=True, no_wait=True)
         assert capsys.readouterr().err.count("still runs at the provider") == times
+
+
+@pytest.mark.slow
+def test_a_changed_call_names_a_fold_that_the_earlier_one_left_there(openai, capsys):
+    openai.script = lambda _: chat("drink")
+    examples = [{"prompt": "tea", "label": "drink"}, {"prompt": "rice", "label": "food"}]
+    options = {"model": "chat", "examples": examples, "provider_batch": True}
+    wsaios.map(rows_of(2), prompt="Dutch: {prompt}", **options)
+    openai.outcomes = ["stall", "stall"]
+    for prompt in ("Dutch: {prompt}", "Danish: {prompt}"):
+        with pytest.raises(BatchStopped):
+            wsaios.map(rows_of(2), prompt=prompt, folds=2, no_wait=True, **options)
+    (line,) = (line for line in capsys.readouterr().err.splitlines() if "still runs at the provider" in line)
+    assert "(fold 1 of 2 for " in line
+    assert f"wsaios batch cancel {line.split()[0]}" in line

@@ -17,7 +17,7 @@ from wsaios.batches.costs.reusable_rows import answered_rows_on
 from wsaios.batches.hosts.cascade_progress import CascadeProgress
 from wsaios.batches.hosts.provider_progress import ProviderProgress
 from wsaios.batches.hosts.rate_limit_warning import RateLimitWarning
-from wsaios.batches.plan.planner import EARLIER_TEXTS, BatchPlan
+from wsaios.batches.plan.planner import EARLIER_TEXTS, FOLD_OF, BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.stored_texts import store_texts
 from wsaios.batches.plan.supplied import Supplied
@@ -249,12 +249,8 @@ class BatchDriver:
             return
         if (change := describe_change(plan, earlier)) is not None:
             self._listener.note(change)
-        if runs_at_provider(earlier.provider_batches):
-            # With another results file, both batches may well be wanted.
-            is_replaced = earlier.meta.get("out") == plan.meta().get("out")
-            tell = plan.warn if is_replaced else self._listener.note
-            cancel = f"wsaios batch cancel {earlier.id}{ledger_flag(ledger)}"
-            tell(f"{earlier.id} still runs at the provider, and is billed; if you do not need its answers: {cancel}")
+        if earlier.provider_batches:
+            await self._name_batches_at_provider(earlier, ledger)
         reused = ended.get(State.SUCCEEDED, 0)
         failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
         failed = max(failed, len(plan.table.findings.failed_rows))  # rows that cannot be read make no call
@@ -264,6 +260,20 @@ class BatchDriver:
             except WrongVersion:  # the scheduler is of an earlier release, and cannot count them
                 return
         self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
+
+    async def _name_batches_at_provider(self, earlier: BatchView, ledger: str | None) -> None:
+        """Say how to cancel the `earlier` batch and its folds, if the provider still works on them."""
+        plan = self._plan
+        # With another results file, both batches may well be wanted.
+        is_replaced = earlier.meta.get("out") == plan.meta().get("out")
+        tell = plan.warn if is_replaced else self._listener.note
+        recent = await self._host.ask(ListBatches(_RECENT_BATCHES, states=["sealed"]))
+        folds = [view for view in recent if FOLD_OF in view.meta and view.meta[FOLD_OF] == earlier.meta.get("key")]
+        for view in (earlier, *folds):
+            if runs_at_provider(view.provider_batches):
+                name = view.id if view is earlier else f"{view.id} ({view.meta['name']})"
+                cancel = f"wsaios batch cancel {view.id}{ledger_flag(ledger)}"
+                tell(f"{name} still runs at the provider, and is billed; if you do not need its answers: {cancel}")
 
     async def start(self, stored: FoundBatch | None) -> Batch:
         """Resume the batch that `find` returned, or submit a new one, and return it."""

@@ -95,7 +95,7 @@ def _plan_fold(whole: BatchPlan, name: str, graded: list[Example], training: lis
         return hashlib.sha256(repr(parts).encode()).hexdigest()
 
     shared_key = None if whole.shared_key is None else key_under(whole.shared_key)
-    plan = replace(plan, key=key_under(whole.key), shared_key=shared_key, keys_with=None)
+    plan = replace(plan, key=key_under(whole.key), shared_key=shared_key, keys_with=None, fold_of=whole.key)
     return replace(plan, trial=trial_with_examples(plan), warn=whole.warn)
 
 

@@ -91,6 +91,8 @@ READERS: Final = "readers"
 """Where it has the version of the readers that gave those texts."""
 EARLIER_TEXTS: Final = "earlier_texts"
 """Where it has the number of rows with an earlier text. Releases up to 0.7.0 did not record that."""
+FOLD_OF: Final = "fold_of"
+"""Where it has `BatchPlan.fold_of`."""
 LOCAL_DATES: Final = "local_dates"
 """The topic under which a table's findings have its East Asian dates."""
 
@@ -113,6 +115,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             settings. None if the batch has no model.
         verbatim: the fields whose values must occur in the row's text.
         keys_with: returns `key` and `shared_key` as they would be with some other fingerprints.
+        fold_of: for the batch of a fold, the `key` of its run.
     """
 
     request: BatchRequest
@@ -133,6 +136,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
     shared_key: str | None = None
     verbatim: tuple[Part, ...] = ()
     keys_with: Callable[[Mapping[str, object]], tuple[str, str | None]] | None = None
+    fold_of: str | None = None
 
     @property
     def numbers(self) -> Sequence[int]:
@@ -263,6 +267,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             "name": self.file.path.name,
             "key": self.key,
             **({} if self.shared_key is None else {SHARED_KEY: self.shared_key}),
+            **({} if self.fold_of is None else {FOLD_OF: self.fold_of}),
             **({} if files is None else {"input": str(self.file.path), "out": str(files.results)}),
             "digest": self.checked.digest,
             **self._texts_meta(),
