@@ -66,6 +66,7 @@ def api_page() -> str:
     shared = {
         name: method for name, method in _public_methods(operations) if name not in operations.__abstractmethods__
     }
+    described_at = {_doc(method): name for name, method in shared.items()}
     parts = [
         "# Python API\n",
         "Import these names from `wsaios`. Its submodules are internal, except those at the end of this page.\n",
@@ -73,7 +74,7 @@ def api_page() -> str:
     for name in ("map", *FIRST, *sorted(set(package.__all__) - set(FIRST))):
         value = getattr(package, name)
         if inspect.isclass(value):
-            parts += _class(name, value, shared.values())
+            parts += _class(name, value, shared.values(), described_at)
         elif name == "policies":
             parts += ["## policies\n", *_policies(value)]
         elif name == "errors":
@@ -92,7 +93,8 @@ def api_page() -> str:
     return _page(parts)
 
 
-def _class(name: str, kind: type, shared: Collection[object]) -> Iterator[str]:
+def _class(name: str, kind: type, shared: Collection[object], described_at: dict[str, str]) -> Iterator[str]:
+    """Describe a class. `described_at` has the heading of each docstring that the page shows, and gains this class's."""
     yield f"## {name}\n"
     if name not in RETURNED_ONLY:
         yield _code(_signature(name, kind))
@@ -103,8 +105,13 @@ def _class(name: str, kind: type, shared: Collection[object]) -> Iterator[str]:
     for method_name, method in _public_methods(kind):
         if inspect.unwrap(method) in shared:
             inherits = True
-        else:
-            yield from _described(f"{name}.{method_name}", method)
+            continue
+        heading = f"{name}.{method_name}"
+        *signature, doc = _described(heading, method)
+        first = described_at.setdefault(doc, heading)
+        is_same_operation = first != heading and first.rpartition(".")[2] == method_name
+        yield from signature
+        yield f"See [`{first}`](#{first.replace('.', '').lower()}).\n" if is_same_operation else doc
     if inherits:
         yield f"`{name}` also has the [shared operations](#shared-operations).\n"
 
