@@ -112,7 +112,7 @@ class Filters:
         paused = self._table.paused
         if paused and shard.batch and f"batch:{shard.batch}" in paused:
             return Parked.BATCH_PAUSED
-        if self._table.commands.held(shard) is not None:
+        if self._table.commands.why_waiting(shard) is not None:
             return Parked.OTHER_COMMAND
         if self._pauses.bulk_held and not shard.priority_class:
             return Parked.DEGRADED_MODE

@@ -70,8 +70,8 @@ class Parking:
             self.has_new_waiter |= reason in _HELD_BY_CALLS
         if reason is Parked.KEPT_SLOTS:
             self.behind_kept_slots.add((window.lane, window.shard.priority_class))
-        if reason is Parked.OTHER_COMMAND and (held := self._table.commands.held(window.shard)) is not None:
-            self._table.commands.report(held)
+        if reason is Parked.OTHER_COMMAND and (wait := self._table.commands.why_waiting(window.shard)) is not None:
+            self._table.commands.report(wait)
         if window.parked is not Parked.LIMIT:
             # It no longer competes for a limit, so the windows behind it may use that capacity.
             self._arbiter.reconsider(window.shard.id)

@@ -28,7 +28,7 @@ class Pauses:
     def allows(self, shard: Shard, lane: str) -> bool:
         """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
         paused = self._paused_scopes()
-        if self._table.commands.held(shard) is not None or (self.bulk_held and not shard.priority_class):
+        if self._table.commands.why_waiting(shard) is not None or (self.bulk_held and not shard.priority_class):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
@@ -43,7 +43,7 @@ class Pauses:
     def excludes(self, batch: int) -> bool:
         """Return whether this scheduler may not start a batch, because of the command that it belongs to."""
         handler = self._table.batches[batch].handler
-        return self._table.commands.held(Shard(0, "", "", handler, batch, "")) is not None
+        return self._table.commands.why_waiting(Shard(0, "", "", handler, batch, "")) is not None
 
     def halts(self, lane: str) -> bool:
         """Return whether a lane may start no new task."""

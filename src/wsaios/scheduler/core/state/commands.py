@@ -22,7 +22,7 @@ from wsaios.scheduler.core.state.working_set import WorkingSet, is_over
 _RESTRICTED: Final = "this process is restricted to another batch"
 
 
-class Held(NamedTuple):
+class WaitReason(NamedTuple):
     """Why a shard's tasks may not start.
 
     Attributes:
@@ -57,7 +57,11 @@ class Commands:
         return self.restriction is not None and not self.restriction.queued
 
     def restrict(self, event: RestrictToWork) -> None:
-        """Apply a restriction, and record this scheduler's models for the work that is followed."""
+        """Set which work this scheduler starts, and record its models for the work that is followed.
+
+        It starts all work if `batches` is None. Otherwise it starts the followed work, and with `queued` also the work
+        that belongs to no command.
+        """
         self.restriction = None if event.batches is None else event
         self._followed_runs = frozenset(encode(run_id, "run") for run_id in event.runs)
         self._followed_work = self._followed_runs | {encode(batch_id, "batch") for batch_id in event.batches or ()}
@@ -88,7 +92,10 @@ class Commands:
         return [handler for handler, model in self._current_models().items() if recorded.get(handler, model) != model]
 
     def handlers_changed(self) -> None:
-        """Note that a handler has been registered, so that the work which waits is checked again."""
+        """Record the models again after a handler was registered, and forget the stored reasons for which work waits.
+
+        The dispatcher stores a reason again if it still holds.
+        """
         self._record_followed()
         for name, work in self.work.items():
             if work.waits and self.restriction is None:
@@ -100,12 +107,12 @@ class Commands:
         self.handlers_changed()
 
     def prune(self) -> None:
-        """Delete the records of finished work. A replay belongs to the process that asks for it."""
+        """Delete the records of finished work. If such work is replayed later, it is no longer a command's."""
         for name in [name for name in self.work if not self._is_unfinished(name)]:
             del self.work[name]
             self._table.commit.facts.append((COMMANDS, name, None))
 
-    def held(self, shard: Shard) -> Held | None:
+    def why_waiting(self, shard: Shard) -> WaitReason | None:
         """Return why a shard's tasks may not start here, or None if they may."""
         restriction = self.restriction
         if restriction is None and not self.work:
@@ -115,33 +122,33 @@ class Commands:
         above = self.above(shard)
         recorded = [name for name in above if name in self.work and self._is_unfinished(name)]
         if interrupted := next(filter(self.is_interrupted, recorded), None):
-            return Held(f"{interrupted} is paused, because its command was interrupted")
+            return WaitReason(f"{interrupted} is paused, because its command was interrupted")
         if restriction is None:
-            reasons = (self._held_for_other_model(name, shard.handler) for name in recorded)
+            reasons = (self._reason_if_other_model(name, shard.handler) for name in recorded)
             return next(filter(None, reasons), None)
         # With `queued`, a command's scheduler also runs the work of clients, but not that of other commands.
         if not restriction.queued:
-            return Held(_RESTRICTED) if self._followed_runs.isdisjoint(above) else None
-        return self._held_as_left_behind(shard, recorded) if self._followed_work.isdisjoint(above) else None
+            return WaitReason(_RESTRICTED) if self._followed_runs.isdisjoint(above) else None
+        return self._reason_if_left_behind(shard, recorded) if self._followed_work.isdisjoint(above) else None
 
-    def report(self, held: Held) -> None:
+    def report(self, wait: WaitReason) -> None:
         """Store why work waits, and log it unless that is expected."""
-        work = self.work.get(held.work)
+        work = self.work.get(wait.work)
         if work is not None and not work.waits:
-            self._store(held.work, CommandWork(work.models, waits=held.reason))
+            self._store(wait.work, CommandWork(work.models, waits=wait.reason))
             if self.restriction is None:
-                self._table.warn("the work of a command waits", work=held.work, reason=held.reason)
+                self._table.warn("the work of a command waits", work=wait.work, reason=wait.reason)
 
-    def _held_as_left_behind(self, shard: Shard, recorded: list[str]) -> Held | None:
+    def _reason_if_left_behind(self, shard: Shard, recorded: list[str]) -> WaitReason | None:
         """Return a reason if the shard belongs to a command that no longer follows it."""
         if not recorded and shard.batch not in self._file_batches:
             return None
         name = recorded[0] if recorded else encode(shard.batch, "batch")
         cause = f"another command has left {name} behind; unless it is waiting for the ledger, repeat it to continue"
         otherwise = "a scheduler that is started on this ledger continues it too, unless you run"
-        return Held(f"{cause}; {otherwise} `{work_command('cancel', name)}`", name)
+        return WaitReason(f"{cause}; {otherwise} `{work_command('cancel', name)}`", name)
 
-    def _held_for_other_model(self, name: str, handler: str) -> Held | None:
+    def _reason_if_other_model(self, name: str, handler: str) -> WaitReason | None:
         """Return a reason if this scheduler has another model or server than the command that started the work."""
         spec = self._table.executor.handlers.get(handler)
         if spec is None:
@@ -156,7 +163,7 @@ class Commands:
             return None
         cause = f"the command that started {name} had another model or server for {changed[0]} than this scheduler"
         advice = "stop this scheduler and repeat that command, give it the same model, or cancel the work"
-        return Held(f"{cause}; {advice}", name)
+        return WaitReason(f"{cause}; {advice}", name)
 
     def above(self, shard: Shard) -> list[str]:
         """Return the ids of a shard's batch and of the work above it that may be a command's."""

@@ -45,8 +45,8 @@ class Sweep(msgspec.Struct):
         met: The number of tasks affected so far.
         asked_us: When it was requested, or 0 if unknown. Tasks cancelled or replayed after that are left alone.
         but: Scopes that are excluded.
-        spared_from: As in `Act`.
-        key: The key of the fact in which it is stored.
+        spared_from: What a replay writes into the lineage of each task; see `Act`.
+        key: The key of the fact in which it is stored. The names of these fields are stored too.
     """
 
     verb: str

@@ -2,6 +2,11 @@
 
 The key is a digest of a *plan*: the input and the options that shape its requests. A batch *replaces* the unfinished
 batches that have its key or its output file.
+
+A client that uploads a second batch of one plan needs another idempotency key for it, so it appends a number. A record
+leads from the plan's key to the numbered key that was run last.
+
+A call is *restricted* if its caller is no operator, and so may not undo an operator's caps or pause.
 """
 
 import asyncio
@@ -35,7 +40,7 @@ _PAUSED_BY_REPLACEMENT: Final = "replaced_batches"
 _NUMBERED_KEY: Final = re.compile(r"(.+)/[0-9]{1,9}")
 """The key under which a client uploads a further batch of the same plan: the plan's key and a number."""
 _LAST_NUMBERED: Final = "numbered_batches"
-"""The records, by a plan's key, of the numbered key that was run last."""
+"""The collection of records that lead from a plan's key to its last numbered key."""
 
 
 class BatchRunService:
@@ -88,7 +93,7 @@ class BatchRunService:
         Raises:
             UnknownBatch: no accepted batch has this key.
         """
-        batch = await self._select(key)
+        batch = await self._choose_newest(key)
         await self._stop_others(batch, out, pause=pause)
         return batch
 
@@ -109,13 +114,13 @@ class BatchRunService:
         operator's caps stay as they are.
 
         Raises:
-            NotPossible: the call is `restricted`, and an operator has paused the batch, or has given the stopped batch
-                a higher cap than `options` do.
+            NotPossible: the call is `restricted`, and an operator has paused the batch. It is also raised if the batch
+                is stopped, and a cap in `options` is lower than the operator's.
             UnknownBatch: no accepted batch has this key.
             InvalidInput: an option is invalid or could have no effect.
         """
         control = self._control
-        batch = await self._select(key)
+        batch = await self._choose_newest(key)
         rows = await self._replaced_rows(batch)
         await self._stop_others(batch, out, pause=pauses_others)
         if _is_finished(batch) and not rows:
@@ -133,8 +138,8 @@ class BatchRunService:
             await self._records.write([RecordChange(_PAUSED_BY_REPLACEMENT, str(batch.id), None)])
         return await self._newest(key) or batch
 
-    async def _select(self, key: str) -> Batch:
-        """Return the newest accepted batch with this key, and record a numbered key as its plan's last."""
+    async def _choose_newest(self, key: str) -> Batch:
+        """Return the newest accepted batch with this key. If the key is numbered, record it for its plan."""
         batch = await self._newest(key)
         if batch is None or batch.state != BatchState.SEALED:
             raise UnknownBatch(key)
@@ -150,7 +155,10 @@ class BatchRunService:
         return max((batch for batch in batches if batch is not None), key=lambda batch: batch.id, default=None)
 
     async def _replaced_rows(self, batch: Batch) -> list[int]:
-        """Return the rows that were cancelled only because another batch replaced this one, or with its parent."""
+        """Return the cancelled rows that a resume runs again.
+
+        They were cancelled because another batch replaced this one, or because the work that started it was cancelled.
+        """
         if not batch.ended.get(State.CANCELLED):
             return []
         return [

@@ -1,6 +1,7 @@
-"""Store the texts of the documents of a batch or a workflow run, and find them again.
+"""Remember the texts that were read from files such as PDFs, so that a later command need not parse those files again.
 
-A text is not stored twice. Its record only points to the cell that has it, in a batch's row or in a run's input.
+A file's text is already in the ledger, as one column of a batch's row or of a row in a run's input. So its record only
+points to that cell. If no row has the text, `StoredText.row` is 0, and the record itself has the text in its `details`.
 """
 
 from collections import defaultdict
@@ -57,13 +58,13 @@ class TextService:
         self._records = records
 
     async def store(self, batch: Batch, texts: Sequence[StoredText]) -> None:
-        """Store texts until the batch is deleted. Raises `InvalidInput` for too many, or for a row that it lacks."""
+        """Remember texts until the batch is deleted. Raises `InvalidInput` for too many, or for a row that it lacks."""
         work = encode(batch.id, "batch")
-        entries = [_Entry(work, stored, stored.row and _task_of(batch, stored.row)) for stored in texts]
+        entries = [_Entry(work, stored, _task_of(batch, stored.row) if stored.row else 0) for stored in texts]
         await self._write(batch.tenant, entries)
 
     async def store_with_run(self, run_id: int, input_name: str, texts: Sequence[StoredText]) -> None:
-        """Store texts that an input of a run has, until the run is pruned. Raises `UnknownRun` or `InvalidInput`."""
+        """Remember the texts in a run's input, until the run is pruned. Raises `UnknownRun` or `InvalidInput`."""
         work = encode(run_id, "run")
         answer = await self._reads.asked(RunsById((run_id,)))
         if not answer.runs:
@@ -86,7 +87,11 @@ class TextService:
 
 
 async def find_texts(reads: AsyncReads, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
-    """Return the text or None for as many of the first keys as fit into one answer."""
+    """Return each key's text, or None if it is unknown.
+
+    The list ends early once it has `TEXTS_PER_REQUEST` items or `TEXT_BYTES_PER_REQUEST`. The caller then asks again
+    for the remaining keys.
+    """
     names = tuple(tenant_key(tenant, key) for key in keys[:TEXTS_PER_REQUEST])
     answer = await reads.asked(RecordsByKey(STORED_TEXTS, names, 0))
     entries = {record.key: _decode(record.value) for record in answer.records}

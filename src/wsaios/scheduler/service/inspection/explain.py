@@ -92,8 +92,8 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
     if core.cycle.pauses.bulk_held and not view.shard.priority_class:
         return Blocker("pause", f"bulk tasks are {core.cycle.pauses.bulk_held}")
     # Only the core's own shard has the accounts.
-    held = core.table.commands.held(core.table.shards.get(view.shard.id, view.shard))
-    return _missing_for(core, view, lane) if held is None else Blocker("pause", held.reason)
+    wait = core.table.commands.why_waiting(core.table.shards.get(view.shard.id, view.shard))
+    return _missing_for(core, view, lane) if wait is None else Blocker("pause", wait.reason)
 
 
 def _missing_for(core: Core, view: TaskView, lane: str) -> Blocker | None:
@@ -143,7 +143,7 @@ def unserved_shards(core: Core) -> list[Shard]:
         for window in core.executor.windows.values()
         if window.parked in {Parked.NO_HANDLER, Parked.NO_LANE} and window.position() is not None
         # A command needs no handlers for the work of another one.
-        if commands.restriction is None or not commands.held(window.shard)
+        if commands.restriction is None or not commands.why_waiting(window.shard)
     ]
 
 

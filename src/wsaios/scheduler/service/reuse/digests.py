@@ -74,7 +74,7 @@ def _pop_token_limit(values: dict[str, Any], limit_names: frozenset[str]) -> int
 
 
 def fingerprint_with(model: str, defaults: Mapping[str, object]) -> str:
-    """Return the fingerprint `model` with the arguments that the model's settings give to every row that lacks them."""
+    """Append a model's default arguments, such as its system text, to its fingerprint `model`."""
     plain = json.loads(json.dumps(defaults))  # msgspec refuses subclasses, such as NumPy's float
     return model + DEFAULTS_SEPARATOR + _encode(request_of(plain)).decode()
 
@@ -100,8 +100,8 @@ class ModelScope:
         self.model, defaults = model_in(fingerprints)
         self._defaults = msgspec.json.decode(defaults, type=Request) if defaults else None
 
-    def completed(self, request: Request) -> Request:
-        """Return a row's request with the model's settings, which are the same to a server as the row's own."""
+    def with_defaults(self, request: Request) -> Request:
+        """Fill in the model's default settings. A server cannot tell them from settings that the row gave."""
         if (defaults := self._defaults) is None:
             return request
         # The row's limit also replaces a default that is no positive number, such as llama.cpp's -1.
@@ -110,21 +110,22 @@ class ModelScope:
         return Request(request.digest, request.token_limit or defaults.token_limit, settings | request.settings)
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
-        """Return the entry of a row's request, with the occurrence number 0."""
-        completed = self.completed(request)
-        return IndexEntry(batch, task, handler, self._digest(completed, self.model), 0, completed.token_limit)
+        """Return the index entry of a row's request, as if no earlier row of its batch had made the same one."""
+        full_request = self.with_defaults(request)
+        return IndexEntry(batch, task, handler, self._digest(full_request, self.model), 0, full_request.token_limit)
 
     def digest(self, request: Request, model: str) -> str:
         """Return the digest of a row's request, with this model's settings, to the model with this fingerprint."""
-        return self._digest(self.completed(request), model)
+        return self._digest(self.with_defaults(request), model)
 
-    def _digest(self, completed: Request, model: str) -> str:
-        return sha256(f"{self.tenant}\0{model}\0{completed.key()}".encode()).hexdigest()[:_DIGEST_LENGTH]
+    def _digest(self, full_request: Request, model: str) -> str:
+        return sha256(f"{self.tenant}\0{model}\0{full_request.key()}".encode()).hexdigest()[:_DIGEST_LENGTH]
 
 
 def is_valid_under(entry: IndexEntry, token_limit: int) -> bool:
-    """Return whether an entry's answer, or the one that it may still get, also answers its request under this limit.
+    """Return whether an entry's answer can be reused for the same request with this token limit.
 
+    An entry that has no answer yet counts only under its own limit or a higher one.
     An answer that ended by itself is valid under a higher limit, and under a lower one that it does not exceed.
     If the model gave no finish reason, only a length below the limit shows that the answer ended by itself.
     """

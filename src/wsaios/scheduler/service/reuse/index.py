@@ -71,7 +71,7 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
     number_entries(reads, [entry for _, entry in rows], origins.aliases)
     if shard.handler == look_up.definition.expensive_handler and look_up.definition.cheap_model:
         for row, entry in rows:
-            row.cascade_key = _cascade_key(scope.completed(requests[row.task]), entry.occurrence)
+            row.cascade_key = _cascade_key(scope.with_defaults(requests[row.task]), entry.occurrence)
     if look_up.definition.reuse or look_up.jobs:
         _match_offers(reads, look_up, origins, [row for row, _ in rows], [entry for _, entry in rows])
     return matches
