@@ -94,7 +94,7 @@ def api_page() -> str:
 
 
 def _class(name: str, kind: type, shared: Collection[object], described_at: dict[str, str]) -> Iterator[str]:
-    """Describe a class. `described_at` has the heading of each docstring that the page shows, and gains this class's."""
+    """Describe a class. `described_at` has the heading under which the page first shows each docstring."""
     yield f"## {name}\n"
     if name not in RETURNED_ONLY:
         yield _code(_signature(name, kind))
