@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final, TypeVar, cast
@@ -53,18 +54,18 @@ class ReaderProcess:
 
     def read(self, path: Path, options: ReadingOptions) -> Document | None:
         """Return a document, or None if the process lacks the library for it. Raises `ReaderCrashed`."""
-        document: Document | None = self._ask(path, options, _DOCUMENT)
+        document: Document | None = self._ask(path, options, _DOCUMENT.decode)
         return document
 
     def render(self, path: Path, number: int) -> Picture:
         """Return the picture of a page. Raises `ReaderCrashed`."""
-        return self._ask(path, number, _PICTURE)
+        return self._ask(path, number, _PICTURE.decode)
 
-    def _ask(self, path: Path, wanted: ReadingOptions | int, decoder: "msgspec.json.Decoder[T]") -> T:
+    def _ask(self, path: Path, wanted: ReadingOptions | int, decode: Callable[[bytes], T]) -> T:
         try:
             self._requests.write(msgspec.json.encode((os.fsencode(path), wanted)) + b"\n")
             self._requests.flush()
-            return decoder.decode(self._replies.readline())
+            return decode(self._replies.readline())
         except (OSError, msgspec.DecodeError) as error:
             raise ReaderCrashed from error
 
