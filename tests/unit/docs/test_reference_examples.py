@@ -23,7 +23,9 @@ def test_a_page_about_something_that_users_write_begins_with_an_example():
     assert [name(page) for page in pages if page not in with_example] == []
 
 
-def test_the_command_line_accepts_each_command():
+def test_the_command_line_accepts_each_command(monkeypatch):
+    # Parsing `--log-format json` would change the logs of all later tests in this process.
+    monkeypatch.setattr("wsaios.monitoring.json_log.use_json_logs", lambda: None)
     root = typer.main.get_command(app)
     typed = [command for block in BLOCKS if block.language == "console" for command, _ in commands(block.text)]
     ours = [command for command in typed if command.startswith("wsaios ")]
