@@ -41,6 +41,8 @@ def test_a_dry_run_calls_nothing_and_creates_nothing(folder, service):
         "price": None,
         "reused": 0,
         "attachments": 0,
+        "fold_rows": 0,
+        "unrecognised_pages": 0,
     }
     assert (service.requests, folder.names()) == ([], before)
 
