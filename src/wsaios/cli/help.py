@@ -94,8 +94,7 @@ def use_plain_help(app: Typer) -> None:
 def _label_of(argument: Any) -> str:
     """Return an argument's name, with dots if it takes several values."""
     label: str = argument.metavar or argument.opts[0].upper()
-    is_marked = label.rstrip("]").endswith(("...", "…"))
-    return f"{label}..." if argument.nargs == -1 and not is_marked else label
+    return f"{label}..." if argument.nargs == -1 and "..." not in label else label
 
 
 def _usage_of(argument: Any) -> str:

@@ -101,7 +101,7 @@ def rollback(
 def route(
     name: NameArgument,
     shares: Annotated[
-        list[str], typer.Argument(metavar="VERSION=SHARE…", help="Percentages of new runs, such as v1=90 v2=10.")
+        list[str], typer.Argument(metavar="VERSION=SHARE...", help="Percentages of new runs, such as v1=90 v2=10.")
     ],
     ledger: LedgerOption = None,
     *,
