@@ -126,7 +126,8 @@ def test_an_image_that_llama_cpp_cannot_see_is_no_outage(server, gateway):
 
 
 def test_a_chat_with_an_image_goes_on_to_the_endpoint_that_sees(gateway):
-    ok(gateway.post(CHAT, json={"model": "both", "messages": WITH_IMAGE}))
+    answer = ok(gateway.post(CHAT, json={"model": "both", "messages": WITH_IMAGE}))
+    assert answer["choices"][0]["message"]["role"] == "assistant"
 
 
 def test_models_show_the_context_window_of_their_servers_or_their_settings(gateway, provider):

@@ -81,7 +81,7 @@ def test_an_id_gives_its_tenant_and_role_over_http(server, authority):
 @pytest.mark.slow
 def test_a_certificate_wins_over_an_x_api_key_that_is_meant_for_a_proxy(server, authority):
     with http_client(server, authority, "spiffe://example.org/other", **{"x-api-key": "for-a-proxy"}) as proxied:
-        ok(proxied.get(f"{server.url}/v1/models"))
+        assert ok(proxied.get(f"{server.url}/v1/models"))["object"] == "list"
 
 
 @pytest.mark.slow

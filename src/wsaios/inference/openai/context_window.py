@@ -17,9 +17,10 @@ _TIMEOUT_S: Final = 1.0
 
 
 def may_ask(base_url: str, health: HealthConfig | None) -> bool:
-    """Return whether a server may be asked while nobody uses its model. `health` is None if no setting decides.
+    """Return whether listing the models may send a request to this server.
 
-    Any request wakes a hosted server that has scaled to zero, and its owner pays for that time.
+    Any request wakes a hosted server that has scaled to zero, and its owner pays for that time. `health` is None if
+    the model has no such setting.
     """
     if is_providers_own(base_url):
         return False
