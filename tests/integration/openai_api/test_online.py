@@ -5,6 +5,7 @@
 import asyncio
 import json
 import sqlite3
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
@@ -43,6 +44,7 @@ request_limit = "1/s"
 [access.quotas.low]
 max_priority = 0
 """
+MICRO_BATCH_WAIT_S = 0.01
 WITH_USAGE = {"stream": True, "stream_options": {"include_usage": True}}
 
 
@@ -313,6 +315,8 @@ def test_waiting_calls_go_before_earlier_tasks_and_in_one_call(server, client, r
         whole = threads.submit(lambda: ask(client, "a", "local").choices[0].message.content)
         streams = [threads.submit(lambda text: text_of(ask(client, text, "local", stream=True)), each) for each in "bc"]
         until(lambda: len(tasks(rest, "ready")) == 4)
+        # Three calls do not fill a micro-batch. Until their wait for more is over, the earlier task would get the slot.
+        time.sleep(2 * MICRO_BATCH_WAIT_S)
         (server.folder / first).touch()
         assert [each.result() for each in (whole, *streams)] == ["3:a", "3:b", "3:c"]
     (server.folder / later).touch()
