@@ -1,4 +1,8 @@
-"""Operations that change existing work."""
+"""Operations that change existing work. Each posts an event to the core, and returns once that is committed.
+
+A `restricted` request comes from the submitter of a batch, and not from an operator. It cannot undo a pause or a cap
+that an operator has set.
+"""
 
 from collections.abc import (
     Awaitable,
@@ -55,17 +59,20 @@ class ControlService:
             UnknownTask, UnknownBatch, UnknownRun, UnknownLane, NotPossible: nothing changed.
         """
         checked_reason = reason_of(reason)
-        newest = None
+        newest_version = None
         if scope.kind == "run" and verb == "replay":
-            newest = await self._workflows.prepare_replay(scope.number, latest=latest)
-        in_intake = 0 if self.act_on_intake is None else await self.act_on_intake(verb, scope, checked_reason)
-        answer = int(await self._post(lambda token: Act(token, verb, scope, checked_reason, latest=newest)))
+            newest_version = await self._workflows.prepare_replay(scope.number, latest=latest)
+        affected_in_intake = 0 if self.act_on_intake is None else await self.act_on_intake(verb, scope, checked_reason)
+        answer = int(await self._post(lambda token: Act(token, verb, scope, checked_reason, latest=newest_version)))
         if scope.kind == "run":
             return RunState(answer).word
-        return State(answer).word if scope.kind == "task" else answer + in_intake
+        return State(answer).word if scope.kind == "task" else answer + affected_in_intake
 
     async def resubmit(self, task: int, submitter: Lineage) -> None:
-        """Replay a cancelled task that has been submitted again. If the submitter is spared work, so is the task.
+        """Replay a cancelled task that has been submitted again.
+
+        `submitter` is the lineage of the work that has submitted it. If a cancellation has spared that work, the task
+        counts as spared too, and so may call no model.
 
         Raises:
             UnknownTask, NotPossible: nothing changed.
@@ -79,10 +86,11 @@ class ControlService:
 
         Args:
             batch: The batch's id.
-            options: The new values. With the option `LINEAGE`, the batch belongs to that call from now on.
+            options: The new values. The option `LINEAGE` names a handler's call, which from now on counts as having
+                started the batch.
             anew: The batch is being run again, so the options that are not given return to their defaults. Without
-                `LINEAGE`, it also leaves its accounts, unless the change is `restricted`.
-            restricted: The change is a submitter's, which cannot override an operator's caps or pause.
+                `LINEAGE`, it also stops counting towards the work that started it, unless the change is `restricted`.
+            restricted: The change is a submitter's.
 
         Raises:
             InvalidInput, NotPossible, UnknownBatch: nothing changed.
@@ -97,11 +105,11 @@ class ControlService:
         await self._post(lambda token: DefineBatch(token, batch, changes, anew, restricted, lineage))
 
     async def end_stop(self, batch: int, *, restricted: bool) -> None:
-        """Resume a batch. If `restricted`, one that an operator has paused stays paused."""
+        """Resume a batch that has stopped by itself, as at a cap. If `restricted`, an operator's pause stays."""
         await self._post(lambda token: Act(token, "resume", Scope("batch", batch), restricted=restricted))
 
     async def interrupt(self, scope: Scope) -> None:
-        """Pause the batch or run of an interrupted command, unless it is paused already or is ending."""
+        """Pause the batch or run of a command that was interrupted, as by Ctrl-C, unless it is paused or ending."""
         await self._post(lambda token: Interrupt(token, scope))
 
     async def release(self, batch: int) -> None:

@@ -1,4 +1,8 @@
-"""The `Executor` class, which combines shard windows, lane queues, timers, slots and limits."""
+"""The `Executor` class, which combines shard windows, lane queues, timers, slots and limits.
+
+Despite its name, it runs nothing: it is the core's index of what could start, and an engine makes the calls. Each
+shard's first ready tasks are in a window. Each lane has a queue of windows, ordered by the first task of each.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
@@ -72,36 +76,43 @@ class Executor(ReadyIndex):
         self._options_cache: dict[tuple[Options | None, str], Effective] = {}
 
     def lane(self, spec: LaneSpec, handlers: frozenset[str] | None = None, sharing: Sharing | None = None) -> None:
-        """Add a lane, or update its slots and resources. A remote lane starts only tasks of its workers' `handlers`."""
+        """Add a lane, or update its slots and resources.
+
+        `handlers` is given for a remote lane, which starts only tasks of the handlers that its workers have. `sharing`
+        is given for a local lane whose calls are divided between the leader and workers.
+        """
         self.slots.limit(spec.name, spec.slots, spec.reserved)
         self.kinds[spec.name] = spec.kind
         if spec.mixed or handlers is not None:
             self.mixed.add(spec.name)
-        workers = spec.processes.count if spec.kind == "process" else None
-        self.queue_slots[spec.name] = 0 if workers is None else max(0, spec.slots - workers)
+        process_count = spec.processes.count if spec.kind == "process" else None
+        # A call in a slot beyond the number of processes only waits for one of them.
+        self.queue_slots[spec.name] = 0 if process_count is None else max(0, spec.slots - process_count)
         self._declare_limit(Limit(f"lane:{spec.name}", dict(spec.resources)))
         if spec.name not in self.lanes:
             self._lane_order[spec.name] = len(self.lanes)
             self.lanes[spec.name] = self._new_queue(spec.name)
             self.resolve(*(window for window in self.windows.values() if window.parked is Parked.NO_LANE))
         if handlers is not None:
-            changed = handlers ^ self.remote.get(spec.name, frozenset())
+            gained_or_lost = handlers ^ self.remote.get(spec.name, frozenset())
             self.remote[spec.name] = handlers
-            for name in sorted(changed & self.handlers.keys()):
+            # Registering a handler again parks or unparks its windows, according to whether a worker has it now.
+            for name in sorted(gained_or_lost & self.handlers.keys()):
                 self.handler(self.handlers[name])
 
         if sharing is not None:
             self._share_with_workers(spec, sharing)
 
     def _share_with_workers(self, spec: LaneSpec, sharing: Sharing) -> None:
+        """Limit the leader's own calls in a shared lane, and update the handlers that can now run or no longer can."""
         could_run = {name: self.can_run(spec.name, name) for name in self.handlers}
         self.shared[spec.name] = sharing
         # The lane has the slots of all workers, but the leader's own calls may take only those of one.
-        running = {TASKS: float(sharing.leader_slots)} if 0 < sharing.leader_slots < spec.slots else {}
-        if self.slots.limiters.limit_leader(spec.name, running, sharing.on_workers):
+        leader_limit = {TASKS: float(sharing.leader_slots)} if 0 < sharing.leader_slots < spec.slots else {}
+        if self.slots.limiters.limit_leader(spec.name, leader_limit, sharing.on_workers):
             self._retry_limit_waiters()
-        for name, before in could_run.items():
-            if self.can_run(spec.name, name) != before:
+        for name, could_run_before in could_run.items():
+            if self.can_run(spec.name, name) != could_run_before:
                 self.handler(self.handlers[name])
 
     def handler(self, spec: HandlerSpec) -> None:
@@ -113,7 +124,7 @@ class Executor(ReadyIndex):
         self._declare_limit(Limit(name) if spec.limit is None else spec.limit)
         windows = [window for window in self.windows.values() if window.shard.handler == spec.name]
         for window in windows:
-            # The new spec may change what the window waits for.
+            # The new spec may change what the window waits for. `started` removes it from the queues of all limits.
             self.arbiter.started(window)
             if window.parked in {Parked.FILLING_MICRO_BATCH, Parked.CONCURRENCY_KEY, Parked.LIMIT, Parked.NO_WORKER}:
                 window.parked = None
@@ -125,6 +136,7 @@ class Executor(ReadyIndex):
         self._retry_limit_waiters()
 
     def _declare_limit(self, limit: Limit) -> None:
+        """Set the limit that a lane's or a handler's own spec declares."""
         if self.slots.limiters.declare(limit):
             self._retry_limit_waiters()
 
@@ -190,7 +202,7 @@ class Executor(ReadyIndex):
         timings = self.timings
         handler = shard.handler
         measured = timings.run_us(handler), timings.cost(handler), body.depth, timings.share(shard.tenant, now_us)
-        level = 0  # only a call that has used up a time quantum has another
+        level = 0  # the MLFQ level, which changes only when a call uses up its time quantum
         facts = Facts(
             body.priority, body.accepted_us, body.deadline_us, *measured, level, body.path_us, body.elapsed_us
         )
@@ -227,7 +239,10 @@ class Executor(ReadyIndex):
         return self.unmet_demands.get(self.demand(task, shard), "")
 
     def offer(self, task: Task, shard: Shard, old_key: int | None = None) -> None:
-        """Index a task that became ready, or reindex a ready task whose previous sort key was `old_key`."""
+        """Index a task that became ready, or reindex a ready task whose previous sort key was `old_key`.
+
+        A task that fits no worker, or is suspected of crashing the scheduler, stays out of its window.
+        """
         if (self.unfit and task.id in self.unfit) or (task.body.deaths and self.quarantine_if_suspect(task)):
             return
         window = self.windows.get(shard.id)
@@ -239,6 +254,7 @@ class Executor(ReadyIndex):
                 window.parked = None
                 self.enqueue(window)
             elif window.queued is None or (task.key, task.id) < window.queued:
+                # The window is not in its lane's queue, or this task moves it forward there.
                 self.enqueue(window)
         elif window.parked is Parked.FILLING_MICRO_BATCH:
             # The window was trimmed while it waited, so the rows that would fill the micro-batch are not in memory.
@@ -264,7 +280,7 @@ class Executor(ReadyIndex):
         return True
 
     def covers(self, task: Task) -> bool:
-        """Return whether the task must be kept in memory."""
+        """Return whether the task must be kept in memory: it is running or set aside, or a window or timer has it."""
         state = task.state
         if state == _RUNNING or task.id in self.suspects or task.id in self.unfit:
             return True

@@ -1,7 +1,13 @@
 """Cancels the tasks, batches and runs that cancelled work has started, directly or through other work.
 
 Work is *below* the work that started it, and its *lineage* lists the work *above* it. `Cancellations` says which
-descendants are spared. Those get a *mark*, which is described in `spared.py`.
+descendants are spared. Those get a *mark*, so that they call no more models; see `spared.py`.
+
+A task *joins* existing work by submitting its idempotency key. If the work above that is cancelled, the task becomes
+its *heir*; see `state/joins.py`. A cancellation is *routine* if a trigger has only replaced work by its next firing.
+
+Most tasks are not in memory, so a cancellation stays *pending* until a *scan* has read the unfinished tasks from the
+ledger, in chunks, and has applied it to each.
 """
 
 from collections.abc import Iterable, Mapping
@@ -36,8 +42,9 @@ class _Cause(NamedTuple):
 
     Attributes:
         cancelled: The outermost cancelled work above it.
-        unknown: The ids of the tasks in between that may have succeeded, which only the ledger knows. A task with
-            `Flag.FOLLOW_UP` counts as succeeded, so it is listed too, even if it is this work itself.
+        unknown: The ids of the tasks between this work and the nearest cancelled work above it that may have
+            succeeded. Only the ledger knows whether they have. A task that a successful task had joined
+            (`Flag.FOLLOW_UP`) counts as succeeded, so it is listed too, even if it is this work itself.
         is_routine: Whether all cancelled work above it was only replaced by a trigger's next firing.
     """
 
@@ -51,7 +58,7 @@ class _Cause(NamedTuple):
         return reason_for(self.cancelled)
 
     def is_below_success(self, ancestor_states: _StatesById) -> bool:
-        """Return whether one of those tasks has succeeded. One that has been pruned counts as such."""
+        """Return whether a task in `unknown` has succeeded. One that has been pruned counts as succeeded."""
         return any(ancestor_states.get(task_id, State.SUCCEEDED) == State.SUCCEEDED for task_id in self.unknown)
 
 
@@ -63,6 +70,7 @@ class _ScanScope(NamedTuple):
 
     def first_id(self) -> int:
         """Return an id that is below those of all tasks that the scan has to find."""
+        # Ids begin with their time of creation, and no descendant is older than the work that started it.
         times_ms = [created_us // 1000 - EPOCH_MS for created_us, _ in self.cancellations.values()]
         times_ms += [millisecond_of(decode(name, cast("Prefix", kind_of(name)))) for name in self.marks]
         return join(max(0, min(times_ms) - _CLOCK_SKEW_MS), 0, 0)
@@ -75,10 +83,13 @@ def _states_in(answer: QueryResult) -> _StatesById:
 
 
 def _is_cancelled_here(cause: _Cause, ancestor_states: _StatesById, *, is_function_child: bool) -> bool:
-    """Decide about a plain task, or about a model call that a durable function has made.
+    """Return whether to cancel a task whose fate depends on whether a task above it has succeeded.
 
-    Below a successful task, a plain task is spared. So is a durable function, which then does not cancel its model
-    call. Anywhere else the plain task is cancelled, and the function cancels its call itself.
+    There are two such kinds of tasks:
+
+    - An ordinary task that calls no model. It is spared below a successful task, and cancelled otherwise.
+    - The model call of a durable function (`is_function_child`). Normally the function is cancelled, and cancels its
+      call itself. Below a successful task the function is spared, so its call has to be cancelled here.
     """
     is_below_success = cause.is_below_success(ancestor_states)
     return is_below_success if is_function_child else not is_below_success
@@ -93,9 +104,9 @@ class Cancellations:
 
     Two kinds of descendants are spared:
 
-    - The follow-ups that a successful task has submitted or joined, if they are tasks and call no model. That task
-      keeps its result, so they are still due. `SparedWork` refuses the model calls that they submit later, unless the
-      cancelled work was only replaced by a trigger's next firing.
+    - *Follow-ups*: tasks that call no model, and that a successful task has submitted or joined. That task keeps its
+      result, so the work that it has asked for must still be done. `SparedWork` refuses the model calls that they
+      submit later, unless the cancellation is routine.
     - Work with an idempotency key that another unfinished task has joined, with all that is below it. It is cancelled
       with the last of those tasks.
     """
@@ -112,7 +123,7 @@ class Cancellations:
         self.pending: dict[str, tuple[int, int]] = {}
         self._scanning = False
         self._cancelled_batches: set[int] = set()
-        # The tasks with `Flag.SHARED` that the pending cancellations have met.
+        # The follow-ups that unrelated work has joined too (`Flag.SHARED`), among the tasks seen so far.
         self._shared_tasks: set[int] = set()
 
     def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
@@ -127,6 +138,7 @@ class Cancellations:
     def store(self) -> None:
         """Add the new cancellations to the commit, and have `run` called in another step."""
         self._take_new()
+        # An empty query forces another step.
         self._table.ask(ById(()), lambda _: None)
 
     def run(self) -> None:
@@ -180,24 +192,28 @@ class Cancellations:
                     self._control.act(Act(None, "cancel", Scope(kind, decode(work, kind)), reason))
 
     def _cause(self, name: str, lineage: Lineage, created_us: int, task: Task | None = None) -> _Cause | None:
-        """Return the cancellation that reaches some work. Work that another task has joined is handed over instead."""
-        cancelled = []
+        """Return why the work `name` has to be cancelled, or None if no pending cancellation reaches it.
+
+        If another task has joined this work, or work between it and the cancelled work, that task becomes its heir, and
+        the result is None too.
+        """
+        cancelled_above = []
         for ancestor in filter(self.pending.__contains__, lineage.above):
             _, cancelled_us = self.pending[ancestor]
             if created_us <= cancelled_us and not (task and replayed_since(task, cancelled_us)):
-                cancelled.append(ancestor)
-        if not cancelled:
+                cancelled_above.append(ancestor)
+        if not cancelled_above:
             return None
-        outermost = cancelled[0]
-        between = lineage.between(cancelled[-1])
+        outermost = cancelled_above[0]
+        between = lineage.between(cancelled_above[-1])
         joins = self._table.lineages.joins
         if joins and any(joins.hand_over(work, lineage.above) for work in (*between, name)):
             return None
-        tasks = [decode(work) for work in (*between, name) if kind_of(work) == "task"]
+        task_ids = [decode(work) for work in (*between, name) if kind_of(work) == "task"]
         replaced = self._table.lineages.replaced
-        replaced.add_children(lineage.above, cancelled)
-        is_routine = all(ancestor in replaced for ancestor in cancelled)
-        return _Cause(outermost, list(filter(self._may_have_succeeded, tasks)), is_routine)
+        replaced.add_children(lineage.above, cancelled_above)
+        is_routine = all(ancestor in replaced for ancestor in cancelled_above)
+        return _Cause(outermost, list(filter(self._may_have_succeeded, task_ids)), is_routine)
 
     def _note_if_routine(self, name: str, cause: _Cause) -> None:
         """Note that the cancellation of some work is routine, if its cause is."""
@@ -219,6 +235,7 @@ class Cancellations:
         undecided: set[int] = set()
         for task in tasks:
             body = task.body
+            # Skip tasks that no work has started, rows, the steps of runs, and the clean-ups of durable functions.
             if body.lineage is None or body.step is not None or (body.durable is not None and body.durable.cleans):
                 continue
             cause = self._cause(encode(task.id), body.lineage, body.accepted_us, task)
@@ -229,10 +246,12 @@ class Cancellations:
             if not is_model_call:
                 self._mark_as_spared(task, body.lineage, cause)
             if is_function_child and not is_model_call:
+                # Its function cancels it, unless the function is spared.
                 continue
             if is_model_call and not is_function_child:
                 self._cancel_task(task, cause)
             elif cause.unknown and ancestor_states is None:
+                # Load the task itself too, because it may have left memory when the answer arrives.
                 undecided.update(cause.unknown, (task.id,))
             elif _is_cancelled_here(cause, ancestor_states or {}, is_function_child=is_function_child):
                 self._cancel_task(task, cause)
@@ -250,9 +269,10 @@ class Cancellations:
         self._apply_pending(self._table.adopt(answer.tasks), _states_in(answer))
 
     def _mark_as_spared(self, task: Task, lineage: Lineage, cause: _Cause) -> None:
-        """Mark a task as spared before that is decided, because it may submit a model call meanwhile.
+        """Mark a task that may be spared, without waiting for the decision: it could submit a model call meanwhile.
 
-        It gets no mark if it is a follow-up of routinely replaced work, or is shared with unrelated work.
+        Two kinds of follow-ups may still call models, and get no mark: those of a routine cancellation, and those that
+        unrelated work has joined too.
         """
         if cause.is_routine and cause.unknown:
             return
@@ -276,6 +296,7 @@ class Cancellations:
             elif PARENT not in batch.meta:
                 self._cancel_batch(batch, cause)
             elif ancestor_states is None:
+                # It is the child of a durable function, so the rule of `_is_cancelled_here` for those applies.
                 undecided.update(cause.unknown)
             elif ancestor_states.keys() >= set(cause.unknown) and cause.is_below_success(ancestor_states):
                 self._cancel_batch(batch, cause)
@@ -294,13 +315,15 @@ class Cancellations:
         self._table.ask(LiveAfter(after, last_id, _CHUNK), partial(self._chunk_loaded, scope, last_id))
 
     def _chunk_loaded(self, scope: _ScanScope, last_id: int, answer: QueryResult) -> None:
+        """Apply what is pending to one chunk of a scan. Then read the next, or load the heirs and complete the scan."""
         self._apply_pending(self._table.adopt(task for task in answer.tasks if task.body.lineage is not None))
         if len(answer.tasks) >= _CHUNK:
             self._scan(scope, answer.tasks[-1].id, last_id)
         else:
-            heirs = {decode(heir) for joiners in self._table.lineages.joins.inherited().values() for heir in joiners}
-            # This query is answered after the one about the undecided tasks, which needs `pending`.
-            self._table.ask(ById(tuple(sorted(heirs))), partial(self._complete_scan, scope))
+            heir_ids = {decode(heir) for joiners in self._table.lineages.joins.inherited().values() for heir in joiners}
+            # Ask even if there are no heirs. Answers come in order, so the tasks that `_cancel_tasks` has left
+            # undecided are then decided before `_complete_scan` removes their cancellations from `pending`.
+            self._table.ask(ById(tuple(sorted(heir_ids))), partial(self._complete_scan, scope))
 
     def _complete_scan(self, scope: _ScanScope, heirs: QueryResult) -> None:
         """Forget what a scan has applied to all tasks, except for work that has been cancelled again meanwhile."""

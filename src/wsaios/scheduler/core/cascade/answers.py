@@ -1,10 +1,11 @@
 """Read the cheap model's answer and its score from a result, and compare the answers of the two models.
 
-Two texts agree even if they differ in case or in surrounding space. So that a batch's results are uniform, a cascade
-keeps *spellings*: for each such text, the way in which the expensive model writes it.
+Two texts agree even if they differ in case or in surrounding space, like "positive" and "Positive". A batch's results
+should not mix the two, so a cheap answer that is kept is rewritten as the expensive model writes it. For that, a
+cascade collects *spellings*: the expensive model's short answers, by their trimmed and case-folded form.
 
-If the expensive model has not given a row's answer yet, that row finishes only after the rows that go to the expensive
-model, which may still supply its spelling.
+If the spelling of a kept answer is not known yet, its row waits until the expensive model has answered its own rows.
+One of those may have the same answer.
 """
 
 from math import fsum, isfinite
@@ -75,7 +76,7 @@ def note_spelling(spellings: dict[str, str], result: bytes) -> None:
 
 
 def may_learn_spelling(spellings: dict[str, str], cheap: bytes) -> bool:
-    """Return whether the spellings lack the cheap model's answer, and could still get it."""
+    """Return whether the cheap model's answer has no spelling yet, but is short enough and there is room for it."""
     text = _short_text(cheap)
     return text is not None and len(spellings) < _MAX_SPELLINGS and _folded(text) not in spellings
 
@@ -87,6 +88,7 @@ def respelled(spellings: dict[str, str], cheap: bytes) -> bytes:
 
 
 def _short_text(result: bytes) -> str | None:
+    """Return the string in a JSON result, if it is one and is short enough for a spelling. Otherwise None."""
     value = _decoded(result) if len(result) <= _MAX_SPELLING_BYTES else None
     return value if isinstance(value, str) else None
 

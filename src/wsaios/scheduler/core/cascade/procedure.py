@@ -4,7 +4,12 @@ Each step reads what it needs from the ledger, and skips what has been done. So 
 earlier one was interrupted, and draws the same rows.
 
 `cascade/__init__.py` describes the phases. A row is *held* while it may call neither model. A row's *rank* is its place
-in the order of the cheap answers' scores, 0 for the most confident.
+in the order of the cheap answers' scores, 0 for the most confident. The *cutoff* is the last rank that keeps its cheap
+answer. The *expensive* model is the batch's main model.
+
+The core does no I/O, so the methods are generators that pause until a later core step. Yielding a query waits for the
+ledger's answer. Yielding a function waits until it returns True: ``yield self.is_idle`` waits for the rows that have
+just been given to a model.
 """
 
 from collections import Counter
@@ -132,20 +137,21 @@ class Procedure:
         yield from self._read(self._all_rows(), note)
         row_count = len(order_keys)
         if row_count and len(answered) == row_count:
+            # Earlier batches have the expensive model's answer to every row, so there is nothing to save.
             self._enter("decided")
             return
-        pilot = nsmallest(pilot_size(row_count), order_keys, key=lambda task_id: (order_keys[task_id], task_id))
-        yield from self._ask_cheap(pilot[:PROBE_ROWS])
-        yield from self._read(pilot[:PROBE_ROWS], pilot_rows.__setitem__)
+        pilot_ids = nsmallest(pilot_size(row_count), order_keys, key=lambda task_id: (order_keys[task_id], task_id))
+        yield from self._ask_cheap(pilot_ids[:PROBE_ROWS])
+        yield from self._read(pilot_ids[:PROBE_ROWS], pilot_rows.__setitem__)
         if pilot_rows and all(row.error for row in pilot_rows.values()):
             yield from self._stop_for_cheap_model(pilot_rows)
             return
         if self._cascade.learns:
             self._enter("learning")
             return
-        yield from self._ask_cheap(pilot)
-        yield from self._ask_expensive(pilot, pilot_rows)
-        self._judge_pilot([row for row in pilot_rows.values() if row.asked], row_count - len(pilot))
+        yield from self._ask_cheap(pilot_ids)
+        yield from self._ask_expensive(pilot_ids, pilot_rows)
+        self._judge_pilot([row for row in pilot_rows.values() if row.asked], row_count - len(pilot_ids))
 
     def _stop_for_cheap_model(self, probed: dict[int, CascadeRow]) -> ProcedureSteps:
         """Stop the batch because the cheap model failed on the first rows. A resume asks it for those rows again."""
@@ -170,11 +176,12 @@ class Procedure:
         price_ratio = sum(row.nanocost for row in pilot) / expensive_nanocost if expensive_nanocost else 0.0
         cheap = definition.cheap_handler or ""
         if definition.provider_batch and why_no_batch_api(cheap, self._table.executor.handlers.get(cheap)):
-            # After the sample, only the expensive model gets the batch price.
+            # The cheap model has no batch API, so only the expensive one gets the batch price, which is half.
             price_ratio *= 2
         if pays_off(agreements, remaining, definition.agreement, definition.confidence, price_ratio):
             self._enter("scoring")
             return
+        # It does not pay off. The rest only chooses the reason to report.
         always_agrees = [True] * len(agreements)
         if price_ratio >= 1:
             cascade.abandoned = "it is not cheaper"
@@ -187,7 +194,11 @@ class Procedure:
         self._enter("decided")
 
     def _learn(self) -> Generator[ById | Condition, QueryResult, str]:
-        """Get the answers that a classifier is trained on. Return why it is given up; empty if it is not."""
+        """Get the expensive model's answers on which a classifier is trained.
+
+        The classifier predicts a row's label from the vector that the cheap model, an embedding model, has given it.
+        Return why the classifier is given up, or "" if it will be used. `training.py` explains the choice of rows.
+        """
         cascade = self._cascade
         definition = self._definition
         roles, order, answered = yield from self._survey()
@@ -210,7 +221,8 @@ class Procedure:
         yield from self._train_on(reused, "reused")
         yield from self._train_on([*random_rows, *trained_before], "random")
 
-        # Check the price before the pool is paid for, assuming a classifier that always agrees.
+        # The pool is the rows from which further training rows are chosen, and each of them needs a vector. Before
+        # paying for those, check that at least a classifier that always agrees would save money.
         expensive_nanocost = cascade.expensive_nanocost(cascade.asked)
         always_agrees = [True] * len(random_rows)
         if expensive_nanocost and not training.pays(always_agrees, cascade.cheap_nanocost / expensive_nanocost):
@@ -323,10 +335,11 @@ class Procedure:
         yield from self._read(self._all_rows(), note)
         ranked.sort()
         # Rows without a cheap answer do not count towards the allowed errors, because they may never get an answer.
-        errors = allowed_errors(len(ranked) + cascade.reused + cascade.trained, definition.agreement)
+        max_errors = allowed_errors(len(ranked) + cascade.reused + cascade.trained, definition.agreement)
         confirmed = yield from self._confirm(ranked, self._labels_outside(ranked, expensive_rows))
+        # The confirmed rows were not chosen at random, so they take no part in the sample.
         ranked = [row for row in ranked if row.id not in confirmed]
-        order = sorted(range(len(ranked)), key=lambda rank: ranked[rank].key)
+        draw_order = sorted(range(len(ranked)), key=lambda rank: ranked[rank].key)
         agrees = dict[int, bool]()
         expensive_labels = dict[int, str]()
 
@@ -341,22 +354,23 @@ class Procedure:
         cheap_labels = [row.label for row in ranked]
         label_counts = self._labels_outside(ranked, expensive_rows)
         bounds = [recall.bound(cheap_labels, expensive_labels, label_counts[recall.label]) for recall in self._recalls]
-        search = count_to_keep(order, agrees, errors, definition.confidence, bounds)
+        # This yields the ranks whose expensive answers it needs next, and returns how many cheap answers to keep.
+        search = count_to_keep(draw_order, agrees, max_errors, definition.confidence, bounds)
         while True:
             try:
-                wanted = next(search)
+                ranks_to_ask = next(search)
             except StopIteration as end:
                 kept_count = end.value
                 break
-            yield from self._ask_expensive([ranked[rank].id for rank in wanted], expensive_rows)
-            compare(wanted)
-        cascade.most_wrong = errors
+            yield from self._ask_expensive([ranked[rank].id for rank in ranks_to_ask], expensive_rows)
+            compare(ranks_to_ask)
+        cascade.most_wrong = max_errors
         last_kept = ranked[kept_count - 1] if kept_count else None
         cascade.cutoff = None if last_kept is None else (-last_kept.doubt, last_kept.id)
         self._enter("decided")
 
     def _labels_outside(self, ranked: list[_Ranked], known: dict[int, CascadeRow]) -> Counter[str]:
-        """Count the labels that the expensive model has given to rows other than these."""
+        """Count the batch's final labels so far, without those of the `ranked` rows. `known` has their records."""
         return Counter(self._cascade.labels) - Counter(known[row.id].label for row in ranked if row.id in known)
 
     def _confirm(
@@ -380,14 +394,16 @@ class Procedure:
 
     def _distribute(self) -> ProcedureSteps:
         """Let each held row keep its cheap answer, or give it to the expensive model."""
-        held = self._cascade.held
-        waiting = list[int]()
-        # A kept answer takes the expensive model's spelling. Where that is not known yet, its other rows may show it.
-        yield from self._give_to_models(self._all_rows(), waiting)
-        if waiting:
+        held_before = self._cascade.held
+        awaiting_spelling = list[int]()
+        # A kept answer is rewritten in the expensive model's spelling; see `answers.py`. Rows whose spelling is not
+        # known yet wait for a second pass, after the expensive model has answered its rows.
+        yield from self._give_to_models(self._all_rows(), awaiting_spelling)
+        if awaiting_spelling:
             yield self.is_idle
-            yield from self._give_to_models(waiting, None)
-        yield lambda: self._cascade.held != held  # a wrong count must not cause one pass after another
+            yield from self._give_to_models(awaiting_spelling, None)
+        # If no row was released, the count of held rows is wrong. Wait, instead of passing over all rows again.
+        yield lambda: self._cascade.held != held_before
 
     def _give_to_models(self, rows: Iterable[int], waiting: list[int] | None) -> ProcedureSteps:
         """Give each held row to its model. With `waiting`, those that wait for a spelling are added to it instead."""
@@ -447,7 +463,8 @@ class Procedure:
     def _enter(self, phase: Phase) -> None:
         cascade = self._cascade
         if phase == "decided" and self._definition.provider_batch:
-            # The sample was sent as direct calls. Without a cheap model, all rows would have had the batch price.
+            # The sample was sent as direct calls, at twice the batch price. Without a cheap model, all rows would
+            # have had the batch price, so half of the sample's cost counts as an extra cost of the cascade.
             cascade.online_nanocost = cascade.compared_nanocost // 2
             cascade.compared_nanocost -= cascade.online_nanocost
         cascade.phase = phase

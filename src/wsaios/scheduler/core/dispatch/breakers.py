@@ -1,9 +1,14 @@
 """Circuit breakers, which make a batch wait while its provider fails every call, as in an outage.
 
-Two kinds of calls test a failing provider. While a breaker is open, one waiting row at a time runs as a *probe*. Just
-before the batch would stop, a *check* sends a request that is known to be good; see `Probes`.
+A breaker is *closed* while rows start as usual, and *opens* after `OPENING_FAILURES` consecutive failures. Two kinds of
+calls then test the provider:
 
-A *job* here is a batch that was submitted through ``/v1/batches`` of the gateway.
+- A *probe*, in this module, is a waiting row that is sent while the breaker is open. An answer closes the breaker.
+- A *check* is a request that is known to be good, which the glossary and `Probes` call a probe. It is sent just before
+  the batch would stop. If it succeeds, the rows are at fault and not the provider.
+
+An *account error* concerns the user's account with the provider, for example a lack of credit. A *job* is a batch that
+was submitted through ``/v1/batches`` of the gateway.
 """
 
 from collections.abc import Callable
@@ -49,7 +54,9 @@ _PROXY_ERRORS: Final = frozenset({502, 504})
 class ProviderFault(NamedTuple):
     """Why a batch is held or stopped: an outage or an account error, and the latest failure that shows it.
 
-    If it is `certain`, no row is ever blamed for it. `no_route` is as in `Ended`.
+    Attributes:
+        certain: The provider has said that a budget is used up, so no row is ever blamed for it.
+        no_route: The call got status 404 without a JSON error, as from a proxy whose server is restarting.
     """
 
     cause: Cause
@@ -76,7 +83,7 @@ class _Breaker(msgspec.Struct):
     Attributes:
         shard: The queue of one handler of a batch.
         fault: The latest failure.
-        failed_us: When that was.
+        failed_us: When the latest failure was.
         rows: By task id, the rows whose latest call failed because of the provider.
         failures: The number of consecutive failures.
         since_us: When those began, or when the last success was, if that is later.
@@ -89,7 +96,7 @@ class _Breaker(msgspec.Struct):
         overloaded_us: When those began.
         overloaded_rows: The ids of their rows.
         no_route_us: When a proxy began to answer every call with status 404, or 0.
-        check: Whether another request works. It is asked for just before a stop.
+        check: The check that has been asked for, with its outcome once that is known.
         check_until_us: When the batch stops without the outcome of that check.
         repeats_row: Whether a job's check repeats an answered row, in place of a small request.
         was_checked: Whether a job's model has been checked since a row succeeded.
@@ -143,14 +150,15 @@ class Breakers:
 
     Some rows fail in this way because of their own content. So when only failing rows remain, and the provider has
     answered other rows in the meantime, those rows are *blamed*: their failures use up attempts, and the batch can end.
-    Without such answers, one earlier request is repeated just before the batch would stop, and its success blames them.
+    Without such answers, a check is sent just before the batch would stop. If it succeeds, the rows are blamed too.
 
     An overload does not open a breaker, because each row already waits before its retry. But an overload that lasts for
     the outage timeout stops the batch. Breakers are not stored in the ledger, so a new core has to detect an outage
     again. Only the stop of a batch is stored.
 
-    A job has no option for outages. If its model is known to work, it waits until its completion window ends. Whenever
-    another batch would stop, the job's model is checked instead, and an answer starts a `Screening` of its rows.
+    A job's submitter cannot set an outage timeout. So once its model has given an answer, a job *waits out* outages
+    until its completion window ends. At the point where an ordinary batch would stop, the job's model is checked
+    instead. If the check succeeds, a `Screening` finds out which of the job's rows are bad.
 
     Attributes:
         answered_us: By handler, when its model last gave an answer.
@@ -189,7 +197,10 @@ class Breakers:
         """Record that a running task's call failed because of the provider.
 
         Return True if the failure should not use up an attempt. Return False if the row is blamed, or if its batch does
-        not have the `hold` option. With `of_worker`, other workers may still get answers, so the breaker stays closed.
+        not have the `hold` option.
+
+        `alone` is False if the call was a micro-batch. `of_worker` says that only one worker is failing. The others may
+        still get answers, so that failure does not count towards opening the breaker.
         """
         shard = self._table.shards[task.shard]
         wait = self.wait_of(shard)
@@ -216,6 +227,7 @@ class Breakers:
         if breaker.screening is not None and may_be_bad_row:
             breaker.screening.failed(task, fault.failure, task.body.changed_us)
             return True
+        # A screening is only for outages that a bad row could cause. Any other failure ends it.
         breaker.screening = None
         self._count_failure(breaker, task, fault)
         return True
@@ -234,6 +246,7 @@ class Breakers:
         elif not breaker.opened_us and breaker.failures >= OPENING_FAILURES:
             breaker.opened_us = now_us
             breaker.probe_us = now_us + _PROBE_DELAYS_US[0]
+            # Take back the prefetched rows, so that they are not sent to the failing provider.
             self._table.effects.recalls = True
 
     def _count_earlier_failures(self, task: Task) -> None:
@@ -281,6 +294,7 @@ class Breakers:
         """Return how many of `most` rows of a shard may start now: all, one as a probe, or none."""
         breaker = self.active.get(shard)
         if breaker is not None and breaker.screening is not None and breaker.check is None:
+            # During a screening, rows start freely until the next check is due.
             job = self._table.batches.get(breaker.shard.batch)
             return 0 if job is not None and breaker.screening.needs_probe(job) else most
         if breaker is None or not breaker.opened_us:
@@ -338,14 +352,14 @@ class Breakers:
 
     def _decide_on_account_error(self, batch: Batch, breaker: _Breaker) -> bool:
         """Return True if an account error is confirmed, and no call that could still succeed is running."""
-        all_tried = self._only_failed_rows_remain(batch) and all(row.alone for row in breaker.rows.values())
+        all_failed_alone = self._only_failed_rows_remain(batch) and all(row.alone for row in breaker.rows.values())
         # Calls that began before the credit ran out may still succeed. So only the success of a call that began after
         # the failures shows that the account works.
-        may_blame = all_tried and not breaker.fault.certain
+        may_blame = all_failed_alone and not breaker.fault.certain
         if may_blame and _rows_are_at_fault(batch, breaker, breaker.success_began_us, 1):
             self._blame(breaker)
             return False
-        return (all_tried or breaker.rejected) and not self._running_tasks(breaker.shard.id)
+        return (all_failed_alone or breaker.rejected) and not self._running_tasks(breaker.shard.id)
 
     def _decide_on_outage(self, batch: Batch, breaker: _Breaker, timeout_us: int, *, waits_out: bool) -> bool:
         """Return True if an outage has lasted for the timeout, and no check shows that the rows are its cause."""
@@ -357,6 +371,7 @@ class Breakers:
             return False
         if not self._only_failed_rows_remain(batch):
             return True
+        # The batch is about to stop, but all its remaining rows may be bad ones. A check decides.
         works = self._provider_works(breaker)
         if works:
             self._blame(breaker)
@@ -376,8 +391,10 @@ class Breakers:
         elif works:
             self._screen_rows(breaker)
         elif self._outage_has_lasted(breaker, timeout_us) and self._model_answers_others(breaker):
+            # The model works for other callers, so this is no outage that waiting would end.
             return True
         else:
+            # The outage is real. Begin another wait, after which the model is checked again.
             breaker.check = None
             breaker.screening = None
             breaker.since_us = breaker.overloaded_us = self._table.now_us
@@ -394,6 +411,7 @@ class Breakers:
         breaker.close()
 
     def _is_job_check_due(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
+        """Return whether to check a job's model now: for its screening, or where another batch would stop or blame."""
         if breaker.screening is not None:
             # A row that is still running may succeed, and show that the server was only busy.
             return breaker.screening.needs_probe(batch) and not self._running_tasks(breaker.shard.id)
@@ -401,7 +419,7 @@ class Breakers:
             return False
         if not breaker.was_checked and breaker.failures and self._last_rows_seem_at_fault(batch, breaker, timeout_us):
             return True
-        # The bad rows behind a good one do not wait for another whole timeout.
+        # If the last check passed, new failures probably come from more bad rows, so check again sooner.
         duration_us = min(LAST_ROWS_WAIT_US, timeout_us) if breaker.passed_check else timeout_us
         return self._outage_has_lasted(breaker, duration_us) or self._overload_has_lasted(breaker, duration_us)
 
@@ -437,6 +455,7 @@ class Breakers:
         return breaker.check.works
 
     def _failed_task(self, breaker: _Breaker) -> Task | None:
+        """Return any one of the breaker's failed rows that is in memory, or None."""
         return next(filter(None, map(self._table.tasks.get, breaker.rows)), None)
 
     def _last_rows_seem_at_fault(self, batch: Batch, breaker: _Breaker, timeout_us: int) -> bool:
@@ -456,7 +475,7 @@ class Breakers:
         return self._still_fails_at(breaker, breaker.overloaded_us + duration_us)
 
     def _still_fails_at(self, breaker: _Breaker, at_us: int) -> bool:
-        """Return whether `at_us` has come, and a call has failed recently."""
+        """Return whether `at_us` has come, and a call has failed recently. Before `at_us`, set a timer for it."""
         return self._is_due(at_us) and self._table.now_us <= breaker.failed_us + _RECENT_US
 
     def _only_failed_rows_remain(self, batch: Batch) -> bool:

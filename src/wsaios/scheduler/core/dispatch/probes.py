@@ -1,4 +1,8 @@
-"""Find out whether the provider or the rows are at fault, when rows of a model's batch fail after a success."""
+"""Find out whether the provider or the rows are at fault, when rows of a model's batch fail after a success.
+
+Rows fail *alike* if their failures have the same *signature*, such as the same HTTP status; see `_signature_of`. The
+failures of one model in one batch form a *series*, which goes through the phases of `_Phase`.
+"""
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
@@ -23,9 +27,11 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_over
 
 PROBE_AFTER_ROWS: Final = 50
+"""How many rows must fail alike before the first probe."""
 FAILING: Final = "failing"
 """The reason of the stop after a probe has failed like the rows."""
 _FAILURES_BEFORE_CALL: Final = frozenset({"InputError", "InvalidInput"})
+"""These failures occur before a request is sent, so they say nothing about the provider."""
 _BAD_ANSWERS: Final = frozenset({"UnusableAnswer", "BrokenOffAnswer", "SchemaMismatch"})
 """These failures quote the answer, so they count as alike whatever their messages are."""
 _INCONCLUSIVE_CAUSES: Final = frozenset({Cause.RATE_LIMIT, Cause.OVERLOAD, Cause.OUTAGE, Cause.ACCOUNT})
@@ -35,8 +41,13 @@ _NO_REQUEST_WARNING: Final = (
     "With store_columns, the batch would stop if the provider is at fault"
 )
 _FIRST_FENCE: Final = 1 << 30
-"""A probe is an attempt of one of the batch's rows, under a fence that no attempt of its own can have."""
+"""The lowest fence of a probe.
+
+The engine runs only attempts, so a probe borrows the id of one of the batch's rows. Its fence is far above those of
+that row's own attempts, so its result cannot be taken for the row's.
+"""
 _FENCES_PER_EPOCH: Final = 1 << 15
+"""Each leader begins at another fence, so that a probe of the previous leader is not taken for one of its own."""
 _PAGE_ROWS: Final = 200
 _Key = tuple[int, str]
 """A batch and one of its handlers."""
@@ -54,6 +65,7 @@ class _Phase(Enum):
     READY = auto()
     """The probe starts in place of the next row."""
     SENT = auto()
+    """The probe is running, and no row starts."""
 
 
 class _FailedRow(NamedTuple):
@@ -63,7 +75,10 @@ class _FailedRow(NamedTuple):
 
 
 class _HeldRow(NamedTuple):
-    """A row that is ready again under `fence`, and fails with `reason` and `failure` if the rows are at fault."""
+    """A row whose final failure is put off until the probe has ended.
+
+    Meanwhile it is ready, under `fence`. Unless the probe stops the batch, it then fails with `reason` and `failure`.
+    """
 
     task: int
     fence: int
@@ -85,10 +100,10 @@ class _Series:
         rows: Those rows, oldest first.
         counts: Their number for each signature; see `_signature_of`.
         held: The rows whose failure is put off until the probe has ended.
-        signature: That of the failure which has become too frequent.
-        request: The row whose request the probe repeats, and how many stages it has passed since. None if the probe
-            is a `small_request`.
-        stages_left: How many stages follow the model.
+        signature: The signature whose count has reached the threshold for a probe.
+        request: The id of the answered row whose request the probe repeats, and how many stages of its chain that row
+            has passed since it reached the model. None if the probe is a `small_request`.
+        stages_left: How many stages of the batch's chain follow the model.
         check: Set while the probe is one that a circuit breaker has asked for.
     """
 
@@ -147,6 +162,7 @@ class Probes:
             series.signature = signature
         if series.phase == _Phase.COUNTING:
             return False
+        # The caller makes the task ready again, which increments its fence.
         series.held.append(_HeldRow(task.id, task.fence + 1, reason, failure))
         return True
 
@@ -200,10 +216,12 @@ class Probes:
         self._probes_started += 1
         fence = _FIRST_FENCE + (table.epoch * _FENCES_PER_EPOCH + self._probes_started) % _FIRST_FENCE
         self.sent[task_id, fence] = key
+        # The probe is no task's current attempt, so this is how its usage finds its accounts.
         table.lineages.outliving[task_id, fence] = table.lineages.of(head)
         if series.request is None:
             payload = small_request(table.batches[shard.batch], table.executor.handlers[shard.handler].model, fence)
             return Attempt(task_id, fence, 1, int(Codec.JSON), payload, shard.tenant, shard.batch, fresh=True)
+        # The row's arguments are read from the ledger with this commit. The codec -1 below stands for that.
         table.commit.fetch.append(task_id)
         if (definition := definition_of(table.batches[shard.batch].meta)).renders:
             table.effects.definitions[shard.batch] = definition
@@ -220,25 +238,26 @@ class Probes:
             return
         failure = None if report.verdict == Verdict.SUCCEEDED else report.failure
         if series.request is None and report.cause == Cause.REQUEST:
-            # A model that reasons may refuse so low a token limit.
+            # A reasoning model may refuse the small request's low token limit. Repeat an answered row instead.
             self._search_rows(key, series)
         elif series.check is not None or report.cause in _INCONCLUSIVE_CAUSES:
             self._end_probing(series, works=report.verdict == Verdict.SUCCEEDED)
         elif failure is not None and _signature_of(failure) == series.signature:
+            # The provider is at fault. Load the failed rows, so that they can be replayed when the batch stops.
             series.phase = _Phase.READING
-            failed = ById(tuple(sorted({row.task for row in series.rows})))
-            self._table.ask(failed, partial(self._stop_batch, key, series))
+            failed_rows_query = ById(tuple(sorted({row.task for row in series.rows})))
+            self._table.ask(failed_rows_query, partial(self._stop_batch, key, series))
         else:
             batch_id, _ = key
-            batch = encode(batch_id, "batch")
-            self._table.warn("many rows fail alike, but an earlier request still works; going on", batch=batch)
+            batch_name = encode(batch_id, "batch")
+            self._table.warn("many rows fail alike, but an earlier request still works; going on", batch=batch_name)
             self._blame_rows(key, series)
 
     def run(self) -> None:
         """Take each series a step further, and drop those that are no longer needed."""
         slots = self._table.executor.slots
         for ref in [ref for ref in self.sent if slots.reservation(ref) is None]:
-            # Its worker died, or gave it back.
+            # The probe has lost its slot without an outcome: its worker died, or gave it back.
             if (series := self.series.get(self.sent.pop(ref))) is not None:
                 self._end_probing(series)
         for key, series in list(self.series.items()):
@@ -246,6 +265,7 @@ class Probes:
             if batch is None or is_over(batch) or self._stops.stopped(batch) or self._is_obsolete(series):
                 del self.series[key]
             elif series.phase == _Phase.DRAINING and series.counts[series.signature] < self._threshold(key):
+                # A call that was still running has succeeded, so the failures before it no longer count.
                 self._end_probing(series)
             elif series.phase == _Phase.DRAINING and not self._first_rows.is_running(*key):
                 task, _ = self._held_tasks(series)[0]
@@ -258,7 +278,8 @@ class Probes:
         if batch is None or not shard.handler.startswith(MODEL) or self._first_rows.is_judging(batch, shard.handler):
             return False
         definition = definition_of(batch.meta)
-        # The failure of a cheap model fails no row, and a provider's batch may be all that a deployment takes.
+        # A failure of a cascade's cheap model fails no row. And a probe is a direct call, which a deployment that
+        # serves provider batches may not accept.
         is_cheap = task.body.cascade is not None and task.body.cascade.place == Place.CHEAP
         if is_cheap or definition.provider_batch or not definition.holds(shard.handler):
             return False
@@ -283,11 +304,12 @@ class Probes:
         return [(task, row) for task, row in pairs if task and (task.state, task.fence) == (State.READY, row.fence)]
 
     def _look_for_request(self, key: _Key, series: _Series, failed: Task) -> None:
-        """Begin to look for an answered request to the model that has `failed` a row."""
+        """Begin to look for a request that the model has answered. `failed` is a row that has failed at that model."""
         batch_id, _ = key
         batch = self._table.batches[batch_id]
         series.stages_left = len(failed.body.then)
-        # Unless a batch stores its rows' columns, each stage replaces the arguments of the one before.
+        # Each stage replaces the arguments of the one before, unless the batch stores its rows' columns. So the
+        # request of a row that has moved on is gone.
         if series.stages_left and not definition_of(batch.meta).renders:
             if series.check is None:
                 self._table.warn(_NO_REQUEST_WARNING, batch=encode(batch.id, "batch"))
@@ -322,6 +344,7 @@ class Probes:
             self._end_without_probe(key, series)
 
     def _end_without_probe(self, key: _Key, series: _Series) -> None:
+        """Give up for lack of a request to repeat. The rows are blamed, or a breaker's check counts as failed."""
         if series.check is None:
             self._blame_rows(key, series)
         else:
@@ -340,6 +363,7 @@ class Probes:
         is_answered = row.state == State.SUCCEEDED or len(row.body.then) < stages_left
         if shard is None or shard.batch != batch.id or not is_answered:
             return False
+        # A row that has kept a cascade's cheap answer was never sent to the model of the first stage.
         is_first_stage = stages_left == len(handlers_of(batch)) - 1
         return not (is_first_stage and is_kept(row.body.cascade))
 
@@ -360,12 +384,12 @@ class Probes:
 
     def _blame_rows(self, key: _Key, series: _Series) -> None:
         """Let the rows fail, and require twice as many failures before the next probe."""
-        needed = 2 * self._threshold(key)
+        next_threshold = 2 * self._threshold(key)
         # Drop the entries of finished batches.
         self._raised_thresholds = {
             other: rows for other, rows in self._raised_thresholds.items() if self._batch_of(other) is not None
         }
-        self._raised_thresholds[key] = needed
+        self._raised_thresholds[key] = next_threshold
         self._end_probing(series)
         series.rows.clear()
         series.counts.clear()

@@ -1,4 +1,8 @@
-"""What the task table needs of the parts of the core that are built on it."""
+"""What the task table needs of the parts of the core that are built on it.
+
+Dispatch, cascades, workflows and goals all import the table, so it cannot import them. When one of them must learn of a
+change at once, the table calls this protocol instead.
+"""
 
 from typing import Protocol
 
@@ -10,16 +14,19 @@ Key = str | tuple[int, str]
 
 
 class TableListener(Protocol):
-    """Gets the changes of the table that another part must act on at once. `Core` passes each to that part."""
+    """The calls from the table to other parts. `Core` implements it, and passes each call on to the part concerned."""
 
     def key_freed(self, key: Key) -> None:
-        """Note that capacity has become free under a concurrency key or in a stage queue."""
+        """Wake the tasks that wait for a concurrency key or a stage queue, because it may have room again."""
 
     def online_call_made(self, new: NewTask) -> None:
-        """Note a new online call."""
+        """Note a new gateway request, so that its size can count towards its tenant's quota."""
 
     def cascade_row_closing(self, task: Task, state: State, failure: Failure | None) -> bool:
-        """Note that a cascade's row is about to finish. Return True if it was put on hold, and must not finish."""
+        """Note that a cascade's row is about to finish, and return True if it must not.
+
+        That is so if only the cheap model has failed. The row is then held, for the expensive model to answer it.
+        """
 
     def cascade_row_replayed(self, task: Task) -> None:
         """Note that a finished row of a cascade has been replayed."""
@@ -28,10 +35,10 @@ class TableListener(Protocol):
         """Return whether a workflow run is unfinished."""
 
     def run_started_work(self, run_id: int) -> None:
-        """Note that a step of a run has started other work."""
+        """Note that a step of a run has started other work, which has to be cancelled if the run is."""
 
     def outage_in_cycle(self, account: str) -> None:
-        """Note that a call below the account of a goal's cycle has met an outage."""
+        """Note that a call which a goal's cycle has started has met an outage. `account` is that of the cycle."""
 
     def adopt_budget(self, task: Task) -> None:
-        """Open the account of a task that starts other work, and whose `max_cost` release 0.4.0 or earlier stored."""
+        """Move a `max_cost` that release 0.4.0 or earlier stored in a task to an account, as the task starts work."""

@@ -1,5 +1,7 @@
 """Cancel, pause, resume and replay: immediately for one task, and in chunks for a batch, a lane or everything.
 
+The *scope* of an operation says which tasks it affects, and a *scope key* names it as text, such as ``lane:NAME``.
+
 Details of the design in docs/adr/0019:
 
 - Bulk replays and cancels, called sweeps, proceed 1,000 tasks at a time and resume after a crash. Where two conflict,
@@ -44,8 +46,8 @@ class Sweep(msgspec.Struct):
         spans: The id ranges that remain to be scanned.
         met: The number of tasks affected so far.
         asked_us: When it was requested, or 0 if unknown. Tasks cancelled or replayed after that are left alone.
-        but: Scopes that are excluded.
-        spared_from: What a replay writes into the lineage of each task; see `Act`.
+        but: The scopes that it skips, because a later, opposite request has taken them over; see `_overrule`.
+        spared_from: If spared work has asked for a replay, the mark that each task gets; see `accounts/spared.py`.
         key: The key of the fact in which it is stored. The names of these fields are stored too.
     """
 
@@ -121,9 +123,10 @@ class TaskControl:
     def cancel_ahead(self) -> tuple[frozenset[str], frozenset[str]]:
         """Cancel the in-memory tasks that a sweep in progress would reach later, so that they do not run meanwhile.
 
-        Return two sets of lanes, as scope keys. In the first are the lanes that have more such tasks than one step can
-        cancel, and so must not start anything yet. In the second are the lanes with an empty window that will not be
-        refilled until the cancel completes.
+        Return two sets of lanes, as scope keys:
+
+        - The lanes that have more such tasks than one step can cancel. They must not start anything yet.
+        - The *stalled* lanes. They have an empty window that is not refilled until the cancel completes.
         """
         if not (self._sweeps or self._sweeps_changed or self._unrefilled_shards):
             return _NO_LANES
@@ -135,21 +138,21 @@ class TaskControl:
         if not self._cancel_sweeps():
             return frozenset()
         cancels_left = _CHUNK
-        lanes = set()
-        covering: dict[int, list[Sweep]] = {}
+        lanes_with_more = set()
+        sweeps_by_shard: dict[int, list[Sweep]] = {}
         for task in list(self._table.tasks.values()):
-            if task.shard not in covering:
-                covering[task.shard] = self._sweeps_covering(task.shard)
-            for sweep in covering[task.shard]:
+            if task.shard not in sweeps_by_shard:
+                sweeps_by_shard[task.shard] = self._sweeps_covering(task.shard)
+            for sweep in sweeps_by_shard[task.shard]:
                 if not sweep.has_yet_to_reach(task.id) or replayed_since(task, sweep.asked_us):
                     continue
                 if cancels_left:
                     cancels_left -= 1
                     self._cancel_for(sweep, task)
                 else:
-                    lanes.add(Scope("lane", name=self._lane_of(task.shard)).key)
+                    lanes_with_more.add(Scope("lane", name=self._lane_of(task.shard)).key)
                 break
-        return frozenset(lanes)
+        return frozenset(lanes_with_more)
 
     def will_cancel(self, window: ShardWindow) -> bool:
         """Return whether a sweep in progress will cancel this window's tasks, so that loading them is pointless.
@@ -162,6 +165,7 @@ class TaskControl:
         if not sweeps:
             return False
         if id_ranges and not any(sweep.has_yet_to_reach(part.last) for sweep in sweeps for part in id_ranges):
+            # The sweeps are past all rows of this batch, so they will cancel no more of them.
             return False
         if id_ranges and not window.parked and window.head() is None:
             cancels_whole_batch = any(all(sweep.has_yet_to_reach(part.last) for part in id_ranges) for sweep in sweeps)
@@ -172,15 +176,15 @@ class TaskControl:
     def _stalled_lanes(self) -> frozenset[str]:
         """Return the lanes with a window that is empty only because it is not refilled, as scope keys."""
         windows = (self._table.executor.windows.get(shard_id) for shard_id in self._unrefilled_shards)
-        headless = (window for window in windows if window is not None and not window.parked and window.head() is None)
-        return frozenset(Scope("lane", name=window.lane).key for window in headless)
+        empty = (window for window in windows if window is not None and not window.parked and window.head() is None)
+        return frozenset(Scope("lane", name=window.lane).key for window in empty)
 
     def _id_ranges(self, batch_id: int) -> list[tuple[int, int]]:
         batch = self._table.batches.get(batch_id)
         return [] if batch is None else batch.ranges
 
     def _unpark_skipped(self) -> None:
-        """Unpark skipped windows if a sweep has ended or shrunk, or if new tasks have arrived in them."""
+        """Unpark the windows that `will_cancel` has kept empty, if a sweep has ended or shrunk or they have a task."""
         for shard_id in list(self._unrefilled_shards):
             window = self._table.executor.windows.get(shard_id)
             if window is None or self._sweeps_changed:
@@ -245,6 +249,7 @@ class TaskControl:
         """Load those batches of these outcomes that are not in memory. Return True if the caller must wait for any."""
         shards = self._table.shards
         batches = self._table.batches
+        # A shard's batch is 0 if its tasks belong to none.
         batch_ids = {shards[outcome.shard].batch for outcome in outcomes if outcome.shard in shards} - {0}
         missing = [batch_id for batch_id in batch_ids if batch_id not in batches]
         for batch_id in missing:
@@ -285,6 +290,7 @@ class TaskControl:
             self._act_on_task(event, tasks[0])
         elif answer.outcomes and event.verb == "replay":
             if self._load_missing_batches(answer.outcomes) or self._dependencies.delays_replay(answer.outcomes[0]):
+                # It cannot be replayed yet. Read it again, and decide in a later step.
                 self._table.ask(ById((event.scope.number,)), partial(self.act_on_loaded_task, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
@@ -307,7 +313,7 @@ class TaskControl:
             table.reply(event.token, error=NotPossible(verb, encode(task.id), state.word, hint))
         elif verb == "pause" and (state != State.PAUSED or task.body.flags & Flag.AWAITS_WORKER):
             if state == State.PAUSED:
-                # Replace the pause that a new worker would end.
+                # It is paused only until a large enough worker appears. Replace that by a pause that stays.
                 self.resume(task)
             self.pause(task, event.reason or "paused")
             table.reply(event.token, State.PAUSED)
@@ -323,6 +329,7 @@ class TaskControl:
         resume_to = task.state
         if task.state == State.RUNNING:
             self._table.cancel_attempt(task)
+            # The interrupted attempt does not count towards `max_attempts`.
             task.body.attempts -= 1
             resume_to = State.READY
         task.body.resume_to = resume_to
@@ -372,6 +379,7 @@ class TaskControl:
             self._note_replay(outcome, event.spared_from, was_cancelled=outcome.state == State.CANCELLED)
 
     def _note_replay(self, outcome: Outcome, spared_from: str, *, was_cancelled: bool = False) -> None:
+        """Update the marks of a replayed task and of the spared work below it."""
         if (task := self._table.tasks.get(outcome.id)) is not None:
             self._table.lineages.note_replay(task, spared_from, was_cancelled=was_cancelled)
 
@@ -393,6 +401,7 @@ class TaskControl:
         key = event.scope.key
         batch = table.batches.get(event.scope.number) if event.scope.kind == "batch" else None
         if event.restricted and batch is not None and OPERATOR_PAUSE in batch.meta:
+            # A restricted request comes from the batch's submitter, who may not end an operator's pause.
             table.reply(event.token, 0)
             return
         if event.verb == "pause":
@@ -400,6 +409,7 @@ class TaskControl:
                 batch.meta[OPERATOR_PAUSE] = True
                 table.touch_batch(batch)
             table.paused.add(key)
+            # Take back the prefetched calls, which would otherwise start in spite of the pause.
             table.effects.recalls = True
             wake_key_waiters(table)
         else:
@@ -407,6 +417,7 @@ class TaskControl:
         value = (event.reason or "paused") if event.verb == "pause" else None
         table.commit.facts.append(("pause", key, value))
         if event.verb == "resume":
+            # A list, so that both keys are removed.
             if batch is not None and any([batch.meta.pop(STOP, None), batch.meta.pop(OPERATOR_PAUSE, None)]):
                 table.touch_batch(batch)
             for window in list(table.executor.windows.values()):
@@ -510,11 +521,12 @@ class TaskControl:
 
     def _replay_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         if self._load_missing_batches(answer.outcomes) or any(map(self._dependencies.delays_replay, answer.outcomes)):
+            # Some cannot be replayed yet. The sweep has not advanced, so this reads the same chunk again.
             self._query_next_chunk(sweep)
             return
         for outcome in answer.outcomes:
-            is_due = _sweep_may_replay(outcome) and not sweep.was_requested_before(outcome.ended_us)
-            if is_due and self._covers(sweep, outcome.shard) and not self._is_deleted(outcome):
+            is_replayable = _sweep_may_replay(outcome) and not sweep.was_requested_before(outcome.ended_us)
+            if is_replayable and self._covers(sweep, outcome.shard) and not self._is_deleted(outcome):
                 self.replay(outcome)
                 self._note_replay(outcome, sweep.spared_from)
                 sweep.met += 1

@@ -1,4 +1,10 @@
-"""List tasks by their name and time. The ledger selects neither names nor the times of unfinished tasks."""
+"""List the tasks that have a given name, or fall in a period of time.
+
+The ledger can filter by handler and by the time at which a task ended. It cannot filter by a task's name, or by when an
+unfinished task was accepted. So this module reads pages of candidates, and checks those conditions itself.
+
+A task's *name* is that of its handler, except that Django's tasks share two handlers and have it in their arguments.
+"""
 
 from typing import Final, NamedTuple
 
@@ -36,6 +42,7 @@ async def search_tasks(
         where = replace(where, ended_from_us=min(search.since_us, ID_MAX))
     if search.until_us is not None:
         where = replace(where, ended_before_us=min(search.until_us, ID_MAX))
+    # A name may be that of a handler or of a Django task, so search each such handler, and merge the results.
     handlers = {search.name, *NAMED_IN_ARGUMENTS} if search.name and not where.handler else {where.handler}
     views = []
     for handler in handlers:
@@ -47,17 +54,19 @@ async def search_tasks(
 async def _first_matches(
     inspector: Inspector, where: TaskFilter, search: TaskSearch, after: int, limit: int
 ) -> list[TaskView]:
+    """Read pages from the id `after` on, until at least `limit` tasks match `search` or there are no more."""
     matches: list[TaskView] = []
-    size = min(limit, _PAGE)
+    page_size = min(limit, _PAGE)
     while len(matches) < limit:
-        page = await inspector.task_views(where, after, size)
+        page = await inspector.task_views(where, after, page_size)
         views = list(filter(search.is_in_period, page))
+        # Names need not be read if the handler itself has the name.
         if search.name not in {"", where.handler}:
             names = await inspector.names(views)
             views = [view for view, name in zip(views, names, strict=True) if name == search.name]
         matches += views
-        if len(page) < size:
+        if len(page) < page_size:
             break
         after = page[-1].row.id
-        size = _PAGE
+        page_size = _PAGE
     return matches

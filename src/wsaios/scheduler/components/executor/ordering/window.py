@@ -1,4 +1,12 @@
-"""The in-memory part of a shard: its first ready tasks, in start order."""
+"""The in-memory part of a shard: its first ready tasks, in start order.
+
+A task's *position* is the pair (sort key, id), and smaller positions start first. A *row* is one entry of a window,
+whether or not its task belongs to a batch.
+
+A shard can have more ready tasks than fit in memory. Its window then holds all of them up to the position `bound`, and
+is *refilled* from the ledger when it runs low. Tasks go on changing while that query is in flight, so `extend` uses the
+answer only up to the first position that has changed meanwhile.
+"""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
@@ -29,7 +37,8 @@ class ShardWindow:
         bound: Unless `complete`, the position up to which every ready task is in memory.
         asked: A query for more rows is in flight.
         missed: The smallest position that changed while that query was in flight. The answer is stale from there on.
-        overtaken: An aged task has started ahead of its online calls, so the next free slot is theirs.
+        overtaken: Its first task is a gateway request, and a task of lower priority has started ahead of it for having
+            waited longer. The next free slot goes to this window; see `overtaking.py`.
         queued: The position under which the window is in its lane's heap; None if it is not.
     """
 
@@ -87,6 +96,7 @@ class ShardWindow:
         task_id = task.id
         rows = self._rows
         row = (key, task_id, task)
+        # Most tasks arrive in order, and need no search.
         if not rows or rows[-1][0] < key or (rows[-1][0] == key and rows[-1][1] < task_id):
             rows.append(row)
             return True
@@ -148,11 +158,13 @@ class ShardWindow:
     def take(
         self, most: int, now_us: int, *, lasting: bool = False, admits: Callable[[Task], bool] | None = None
     ) -> list[Task]:
-        """Remove and return up to `most` tasks with equal options from the front; [] if none is in memory.
+        """Remove and return up to `most` tasks for one call from the front; [] if none is in memory.
 
-        The first task is always taken. After it, stop before an expired task. With `lasting`, also stop before a task
-        that has an expiry time or was in flight during a scheduler crash. `admits`, if given, replaces the comparison
-        of options.
+        The first task is always taken. After it, stop before a task that has expired or has other options than the
+        first. `admits`, if given, replaces the comparison of options.
+
+        Pass `lasting` if the call is prefetched, and so may wait before it begins. Then also stop before a task that
+        has an expiry time or was in flight during a scheduler crash, because those must not be prefetched.
         """
         first = self.head()
         if first is None:
@@ -164,12 +176,12 @@ class ShardWindow:
             end = len(rows)
             options = first.body.options
             # A task's `cap` is the size of the largest micro-batch that it may be part of, or 0 for any size.
-            cap = first.body.cap or most
-            most = min(most, cap)
+            size_limit = first.body.cap or most
+            most = min(most, size_limit)
             while len(taken) < most and index < end:
                 _, _, task = rows[index]
                 if task.state == _READY:
-                    if (lasting and task.body.deaths) or (task.body.cap and task.body.cap < cap):
+                    if (lasting and task.body.deaths) or (task.body.cap and task.body.cap < size_limit):
                         break
                     if task.expires_us is not None and (lasting or task.expires_us <= now_us):
                         break
@@ -184,10 +196,13 @@ class ShardWindow:
     def take_before(
         self, most: int, until: tuple[int, int] | None, now_us: int, *, lasting: bool = False
     ) -> list[Task]:
-        """Remove and return up to `most` tasks from the front that come before `until`, whatever their options.
+        """Remove and return up to `most` tasks from the front that come before the position `until`.
 
-        Stop before an expired task. With `lasting`, also stop before a task that has an expiry time, has other options
-        than the first, or was in flight during a scheduler crash.
+        Each is for a call of its own, so their options may differ. Stop before an expired task.
+
+        Pass `lasting` if the calls are prefetched, or if limits were checked for the first task only. Then also stop
+        before a task that has an expiry time, has other options than the first, or was in flight during a scheduler
+        crash.
         """
         taken: list[Task] = []
         rows = self._rows
@@ -230,6 +245,7 @@ class ShardWindow:
         return ((key, task_id) for key, task_id, task in islice(self._rows, self._start, None) if task.state == _READY)
 
     def _compact(self) -> None:
+        """Delete the taken rows once they are more than half of the list, so that the cost per row is constant."""
         if self._start > _COMPACT_AFTER_ROWS and self._start * 2 > len(self._rows):
             del self._rows[: self._start]
             self._start = 0
