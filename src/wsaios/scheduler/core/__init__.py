@@ -14,6 +14,9 @@ The docstrings in this package use these terms, besides those in docs/reference/
 - *Work* is a task, a batch, a run or a goal. Its *name* is its id as text. It is *below* the work that started it, and
   its *lineage* lists the work *above* it.
 - A batch is *sealed* when its upload is complete. Until then its rows are *staged*, and cannot start.
+- A *row* is a task of a batch. In dispatch, a number of *rows* counts tasks of any kind, as opposed to calls.
+- A batch *stops* when it cannot go on by itself, for example at its cap or after an outage. A `Stop` has the reason.
+- To *recall* is to ask the engine to give back the prefetched attempts that have not begun (`effects.recalls`).
 - A *sweep* is a cancel or a replay of many tasks, which is carried out in chunks.
 - A *suspect* is a task that was running during several crashes of the scheduler, and may have caused them.
 

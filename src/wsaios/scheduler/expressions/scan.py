@@ -2,6 +2,9 @@
 
 The library exposes neither source positions nor nesting and has no cost limit, so this module tokenizes the source
 again. The library has already compiled the source, so it is known to be one complete expression.
+
+A *macro* is one of CEL's loops, such as ``list.map(x, …)``. A *context value* is a variable that the expression is
+given, such as ``input``, as opposed to the variable of a macro.
 """
 
 import re
@@ -334,10 +337,10 @@ class _Scanner:
         """Return `Macro.visits_once` for the macro that begins at the current token."""
         if self._root is None:
             return False
-        bound = self._macro_binding(self._root)
-        if bound is None:
+        binding_macro = self._macro_binding(self._root)
+        if binding_macro is None:
             return self._current_macro < 0
-        return bound == self._current_macro and self._scan.macros[bound].visits_once
+        return binding_macro == self._current_macro and self._scan.macros[binding_macro].visits_once
 
     def _open_bracket(self, text: str) -> None:
         if self._follows_value():
@@ -389,13 +392,13 @@ class _Scanner:
         if not self._frames:
             return
         frame = self._frames.pop()
-        ended = self._current_macro
+        inner_macro = self._current_macro
         self._current_macro = frame.macro
         self._root = frame.root
         if frame.pick is not None:
             self._add_index(frame.pick, frame.start)
-        if text == ")" and ended != frame.macro:
-            macro = self._scan.macros[ended]
+        if text == ")" and inner_macro != frame.macro:
+            macro = self._scan.macros[inner_macro]
             macro.end = self._tokens[self._index].position + 1
             if macro.kind == "map":
                 self._root = None

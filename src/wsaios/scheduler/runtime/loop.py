@@ -177,6 +177,7 @@ class Loop:
 
     def take_inbox_next(self) -> None:
         """Make the next step take the posted events, so that they share a commit with the components' changes."""
+        # `_skips_inbox` never skips twice in a row.
         self._skipped_inbox = True
 
     def will_end(self, task_id: int) -> bool:
@@ -279,6 +280,7 @@ class Loop:
         # Not a coroutine: the reports must reach the inbox before any later event, such as RequeueRunning.
         self._failpoint("driver.on_report")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        # Mark an exception as retrieved, so that asyncio does not log it if the engine never awaits this future.
         done.add_done_callback(lambda future: future.cancelled() or future.exception())
         for_core = self.chunks.divert(reports)
         if reports and not for_core:

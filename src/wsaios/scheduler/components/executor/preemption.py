@@ -172,7 +172,7 @@ class Preemption:
             for reservation in reservations
             if reservation.yield_state is not None
         ]
-        ending = [reservation for reservation, state in states if state.asked_us is not None]
+        already_preempted = [reservation for reservation, state in states if state.asked_us is not None]
         lower = [
             reservation
             for reservation, state in states
@@ -180,7 +180,7 @@ class Preemption:
         ]
 
         def frees_enough(victims: list[Reservation]) -> bool:
-            ended = {*ending, *victims}
+            ended = {*already_preempted, *victims}
             room = slots.room(window.lane, shard.priority_class) + sum(
                 reservation.lane == window.lane for reservation in ended
             )
@@ -188,6 +188,7 @@ class Preemption:
 
         if not lower or (key and slots.key_room(key, options.concurrency_limit) <= 0) or not frees_enough(lower):
             return []
+        # Preempting all calls in `lower` would be enough. Now spare each one that is not needed for that.
         for spared in sorted(lower, key=lambda reservation: (-reservation.shard.priority_class, reservation.since_us)):
             others = [reservation for reservation in lower if reservation is not spared]
             lower = others if frees_enough(others) else lower

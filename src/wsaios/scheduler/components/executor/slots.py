@@ -1,4 +1,8 @@
-"""Accounting of the lane slots, concurrency keys and limits that running calls hold."""
+"""Accounting of the lane slots, concurrency keys and limits that running calls hold.
+
+A call that waits can *release* its slot for other work, and keeps the rest of its reservation. A slot that is *lent* is
+released only for the calls of models. `Reservation.released_for` has the reasons, as bit flags from `values.py`.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -101,6 +105,7 @@ class Slots:
 
         The smallest of `limit` and the limits of the running calls applies.
         """
+        # `limit` is given twice, because `min` with a single argument expects an iterable.
         return min(limit, *self._key_limits.get(key, ()), limit) - self.key_taken(key)
 
     def take(self, lane: str, shard: Shard, refs: list[Ref], options: Effective, now_us: int) -> None:

@@ -162,6 +162,7 @@ class Waits:
         if not durable.has_waited:
             durable.has_waited = True
             self._table.touch(task)
+        # If the step is already stored, the rows that this attempt has uploaded for its batch are not needed.
         if step is not None and not _must_start_again(step, durable.retry, wait.name):
             self._children.discard_upload(request)
         else:

@@ -1,6 +1,8 @@
 """The queues of order keys. They are in the ledger, so a task that waits for its turn takes no memory.
 
 Each commit that changes a queue also asks for its first task, which then gets the turn; see docs/adr/0073.
+
+A finished task *keeps* the turn while some of its code may still run, so that the next task does not overlap with it.
 """
 
 from collections.abc import Iterable, Mapping

@@ -154,7 +154,11 @@ class ProviderJobs:
         ]
 
     def _rows_that_fit(self, job: pb.Job, rows: Sequence[RowSize], caps_left: Sequence[Cap]) -> tuple[int, Spend, int]:
-        """Return how many rows fit under the caps, the total that they reserve, and its part for unknown sizes."""
+        """Return how many rows fit under the caps, the total that they reserve, and its *margin*.
+
+        The margin is the tokens that are reserved for what is not known before a row is answered. It comes from the
+        batch's answered rows if those are enough to be trusted, and otherwise from upper bounds; see `measured_rows`.
+        """
         table = self._table
         total = NOTHING
         margin = 0
@@ -170,8 +174,8 @@ class ProviderJobs:
         for count, row in enumerate(rows):
             trusted = measured.covers(rows_at_provider + count)
             input_tokens, output_tokens = measured.margin(row, trusted=trusted) if caps_left else (0, 0)
-            # Upper bounds are far too high, so they may take only half of a cap. The rest is for the tenant's other
-            # work.
+            # Upper bounds are far too high, so they may take only half of a cap, which is why they count twice. The
+            # rest is for the tenant's other work.
             uses_upper_bound = (input_tokens or output_tokens) and not trusted and (rows_at_provider or count)
             needed = total + total + already_reserved if uses_upper_bound else total
             if any(cap.reached(needed) for cap in caps_left):

@@ -44,6 +44,7 @@ LOOK_UP_ROWS: Final = 500
 _FRONT_ROWS: Final = 16
 """How many rows at the front of a window are checked at a time for whether they have been looked up."""
 _ROUND_BITS: Final = 32
+"""The epoch is above these bits of a round's number, so that a later leader's rounds are higher."""
 _NO_ORIGIN: Final = Origin()
 
 
@@ -110,6 +111,7 @@ class Reuse:
         for count, task in enumerate(front):
             if task.looked_up != self._round and self._needs_look_up(batch, task):
                 self._request_look_up(window, batch, spec)
+                # The rows before this one may start, if they fill a micro-batch. Otherwise wait for the look-up.
                 return count if count >= spec.batch_size else 0
         return max(len(front), spec.batch_size)
 

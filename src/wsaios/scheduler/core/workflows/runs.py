@@ -664,11 +664,11 @@ class Runs:
     ) -> tuple[list[StepRow], NewRun]:
         """Validate a retry. Return the rows that the run keeps, and the plan and input with which it continues."""
         name = encode(run.id, "run")
-        word = RunState(run.state).word
+        state = RunState(run.state).word
         if isinstance(compiled, str):
-            raise NotPossible("retry", name, word, compiled)
+            raise NotPossible("retry", name, state, compiled)
         if not rows and run.state == RunState.FAILED:
-            raise NotPossible("retry", name, word, "it never started; start a new run")
+            raise NotPossible("retry", name, state, "it never started; start a new run")
         before = NewRun(compiled.plan, run.input)
         succeeded = run.state == RunState.SUCCEEDED
         after = event.latest or before
@@ -682,7 +682,8 @@ class Runs:
             and after.plan.version == run.version
             and stored_keys <= {row.key for row in kept if row.state != _EVENT_RECEIVED}
         ):
-            raise NotPossible("retry", name, word, "name a step to begin from")
+            # Every step would be kept, so the retry would do nothing.
+            raise NotPossible("retry", name, state, "name a step to begin from")
         return kept, after
 
     def _first_step_of_retry(self, event: Act, run: Run, plan: WorkflowPlan) -> int | None:

@@ -81,6 +81,9 @@ class Steps:
     An `item` is an index in the list of a `foreach` step, or `WHOLE` for the step itself. A "core step" is one call of
     `Core.step`, and `room` is the number of steps and items that may still start in it.
 
+    A `FanOut` tracks the items of a `foreach` step. If a step runs as a batch, its rows are first collected in a
+    `Draft`, and get their tasks when that is accepted.
+
     Attributes:
         risky_held: Why the tasks of risky steps are paused; empty if they may run.
         rows: The step rows that the next commit writes, by run, step and item.
@@ -455,7 +458,7 @@ class Steps:
         max_parallel = step.max_parallel or len(fan_out.items)
         while fan_out.todo and started < room and len(fan_out.live) < max_parallel and self.spent < self._budget_end:
             if prepared.batch is None and fan_out.draft is not None and _is_full(fan_out.draft):
-                # A step without options of a batch has no limit on its size, so it goes on in another batch.
+                # The user did not ask for a batch, so a batch's size limit must not fail the step. Begin another.
                 self._start_batch(live_run, step_index, fan_out, fan_out.draft)
                 break
             item = fan_out.todo.popleft()

@@ -66,6 +66,7 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
         named_arguments = arguments if isinstance(arguments, dict) else {}
         schema = schemas.setdefault(request.settings.get("schema"), named_arguments.get("schema", default_schema))
         entry = origins.entry(shard.batch, task, shard.handler, request)
+        # A row with a `body` is a whole request of the OpenAI API, whose answer is not checked against a schema.
         matches.append((FoundRow(task, entry), None if "body" in named_arguments else schema))
     rows = [(row, row.entry) for row, _ in matches if row.entry is not None]
     number_entries(reads, [entry for _, entry in rows], origins.aliases)
@@ -180,6 +181,7 @@ def _from_sources(reads: Reads, offers: list[list[IndexEntry]], sources: Sources
 def _take_answers(reads: Reads, offers: list[tuple[FoundRow, list[IndexEntry]]]) -> None:
     """Give each row the first of its offers whose answer has not been pruned."""
     offers = [(row, [offer for offer in offered if offer.completion is not None]) for row, offered in offers]
+    # Each pass tries the next offer of every row that has no answer yet, with one read for all of them.
     while offers := [(row, offered) for row, offered in offers if offered and row.source is None]:
         ended, _ = reads.ends([offered[0].task for _, offered in offers if not offered[0].data])
         results = {

@@ -3,6 +3,10 @@
 A *window* holds the first ready tasks of a shard, and its *head* is the task that starts next. A *waiter* is a window
 in the queue of a limit. Where two tasks are compared, `options` are those of the task that asks to start, and
 `waiter_options` those of an earlier task that is still waiting.
+
+A *unit* is one thing that a limit bounds: the number of calls (`TASKS`), a resource or a rate. A task *lacks* the units
+of which too little is free. *Rows* count tasks. With `single`, each has a call of its own, and otherwise they form one
+micro-batch. A limit is *dirty* while its waiters have to be checked again. A wake-up is *futile* if no task starts.
 """
 
 from collections import Counter
@@ -420,6 +424,7 @@ class LimitArbiter:
             window = windows[shard_id]
             handler = window.shard.handler
             if handler not in magnitudes:
+                # Each magnitude spans a factor of 4.
                 magnitudes[handler] = self.limiters.run_us(handler).bit_length() // 2
             groups.append((window.lane, window.shard.priority_class, magnitudes[handler]))
         return groups
@@ -629,6 +634,7 @@ def _rows_left_over(
     limiter: Limiter, options: Effective, waiter_options: Effective, lacks: Iterable[str], now_us: int, *, single: bool
 ) -> int:
     """Return how many tasks may start while leaving an earlier task what it needs of the units not in `lacks`."""
+    # The 1 is the call that is left for the earlier task.
     calls = MANY if TASKS in lacks else limiter.most - limiter.running - 1
     rows = MANY
     waiter_needs = dict(waiter_options.resources)

@@ -170,11 +170,11 @@ class Limiter:
         for unit, rate in self.rates.items():
             cost = cost_of(options, unit)
             room = rate.room(now_us)
-            fit = MANY if room > 0 else 0
+            affordable = MANY if room > 0 else 0
             if cost:
-                fit = room // cost
-            calls = min(calls, fit)
-            rows = rows if unit == REQUESTS else min(rows, fit)
+                affordable = room // cost
+            calls = min(calls, affordable)
+            rows = rows if unit == REQUESTS else min(rows, affordable)
         return calls if single or calls <= 0 else rows
 
     def lacks(self, options: Effective, now_us: int) -> list[str]:
@@ -245,13 +245,14 @@ class Limiter:
         """
         changed = False
         for unit, rate in self.rates.items():
-            cell, amount = (reservation.paid or {}).get((self.name, unit), (0, 0))
-            spent = 0 if now_us is None else (reservation.spent or {}).get(unit, amount)
-            if spent < amount:
-                rate.give_back(amount - spent, cell)
-            elif spent > amount and now_us is not None:
-                rate.take(spent - amount, now_us)
-            changed |= spent != amount
+            # `cell` tells the rate's counter which payment a refund belongs to.
+            cell, paid = (reservation.paid or {}).get((self.name, unit), (0, 0))
+            spent = 0 if now_us is None else (reservation.spent or {}).get(unit, paid)
+            if spent < paid:
+                rate.give_back(paid - spent, cell)
+            elif spent > paid and now_us is not None:
+                rate.take(spent - paid, now_us)
+            changed |= spent != paid
         return changed
 
     def counts(self, reservation: Reservation) -> int:
