@@ -113,7 +113,7 @@ class Parking:
                 self._prefer_lane(window)
 
     def _prefer_lane(self, window: ShardWindow) -> None:
-        """Note the window's sort key, so that freed capacity goes to the first task in order, whatever its lane."""
+        """Note the window's position, so that freed capacity goes to the first task in order, whatever its lane."""
         position = window.position()
         if position is not None:
             self.freed_positions[window.lane] = min(position, self.freed_positions.get(window.lane, position))
@@ -202,6 +202,7 @@ class Parking:
         if not self._table.stage_counts.can_get_more_rows(window.shard):
             return False
         head = window.head()
+        # A task with a `cap` has a limit on its micro-batch, for example after a failure, so it waits for no others.
         if head is None or head.body.cap:
             return False
         oldest_us = min(window.oldest_us(most), self._table.now_us)

@@ -191,13 +191,13 @@ class TriggerManager:
         """Return when the triggers next need a core step, or None."""
         if self._needs_step:
             return self._table.now_us
-        times = self._timers
-        while times and not self._timer_is_current(*times[0]):
-            heappop(times)
+        timers = self._timers
+        while timers and not self._timer_is_current(*timers[0]):
+            heappop(timers)
         retry_us = self._firing.retry_us
-        if not times:
+        if not timers:
             return retry_us
-        due_us, _ = times[0]
+        due_us, _ = timers[0]
         return min(due_us, retry_us or due_us)
 
     def _cache_workflows(self) -> None:
@@ -245,9 +245,9 @@ class TriggerManager:
 
     def _fire_due(self) -> None:
         now_us = self._table.now_us
-        times = self._timers
-        while times and times[0][0] <= now_us:
-            at_us, name = heappop(times)
+        timers = self._timers
+        while timers and timers[0][0] <= now_us:
+            at_us, name = heappop(timers)
             trigger = self._registry.get(name)
             if trigger is not None and trigger.due_us == at_us:
                 self._fire_scheduled(trigger)

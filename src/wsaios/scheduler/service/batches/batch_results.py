@@ -101,9 +101,9 @@ def _row_result(
 
 def _has_cut_prompt(batch: Batch, body: Body) -> bool:
     """Return whether the other rows show that a prompt behind a row's result was cut."""
-    discarded = None if is_kept(body.cascade) else definition_of(batch.meta).cheap_handler
+    discarded_handler = None if is_kept(body.cascade) else definition_of(batch.meta).cheap_handler
     prompts = (body.spend or NOTHING).longest_prompts
-    return any(was_cut(batch.meta, prompt) for prompt in prompts if prompt.handler != discarded)
+    return any(was_cut(batch.meta, prompt) for prompt in prompts if prompt.handler != discarded_handler)
 
 
 async def with_input_ids(records: RecordService, batch: Batch, page: list[RowResult]) -> list[RowResult]:

@@ -171,7 +171,7 @@ class WaitService:
         ids = IdSet(ranges)
         buffer = CompletionBuffer()
         has_read = False
-        stop = self._loop.waiters.listen(lambda closed: buffer.add(closed, ids))
+        stop_listening = self._loop.waiters.listen(lambda closed: buffer.add(closed, ids))
         try:
             while ids.left or buffer.more():
                 buffer.signal.clear()
@@ -189,7 +189,7 @@ class WaitService:
                 if ids.left and not buffer.more():
                     await self._wait_for_signal(buffer.signal)
         finally:
-            stop()
+            stop_listening()
 
     async def _refuse_missing(self, ids: IdSet) -> None:
         """Raise UnknownTask for a task that is not in the ledger, which would otherwise be awaited forever."""

@@ -1,4 +1,8 @@
-"""The start order within one lane, by reserved slots, tenant fair share and position."""
+"""The start order within one lane, by reserved slots, tenant fair share and position.
+
+A *head* stands for the first task of a window: its position, and the id of its shard. A tenant's *counter* measures the
+slot time that it has been charged for. With fair sharing, the tenant with the lowest counter in a class goes first.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
