@@ -122,7 +122,7 @@ async def _act_rule(caller: Caller, request: requests.ActOn) -> requests.ActOn:
 
 
 async def _follow_rule(caller: Caller, request: requests.FollowOpen) -> requests.FollowOpen:
-    # A range is one task or a part of one batch.
+    # A range is one task or a part of one batch, so it is enough to check its two ends.
     if caller.confined:
         for first, length in request.ranges:
             for task_id in {first, first + length - 1}:
@@ -185,6 +185,7 @@ _RULES: Final[dict[type, Rule]] = {
     requests.ParkCall: _own_step_rule,
     requests.ResumeCall: _own_step_rule,
     requests.FollowOpen: _follow_rule,
+    # A handle is valid only for the call that opened it, so requests that use one need no check.
     requests.FollowNext: unchanged,
     requests.FollowEnd: unchanged,
     requests.BatchOpen: _open_batch_rule,

@@ -122,7 +122,11 @@ class CallDispatcher:
         return replace(request, options=dict(await self._service.inspector.accounts.resolved(options)))
 
     async def _keep_subtask(self, key: Key, request: Request[Any], answer: Any) -> None:
-        """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists."""
+        """Protect work that a call submitted with an idempotency key from pruning, while the call's task exists.
+
+        If the key has found work that was cancelled with the work that started it, `after_submit` may replay it. A
+        batch exists only once it is sealed, so the options of its upload are kept until then.
+        """
         task_id, _ = key
         durable = self._service.durable
         replay = self._service.subtask_replay
@@ -182,6 +186,7 @@ class CallDispatcher:
         return nullcontext()
 
     def _is_replaced(self, attempt: Attempt) -> bool:
+        """Return whether a later attempt of the same task is running."""
         core = self._loop.core
         task: Any = None if core is None else core.table.tasks.get(attempt.task)
         return task is not None and task.state == State.RUNNING and task.fence > attempt.fence

@@ -550,6 +550,7 @@ class Dispatcher:
 
 
 async def _refuse_to_join(_: Request[Any]) -> NoReturn:
+    """Refuse a request that only a command answers. A command replaces these routes with `Dispatcher.route`."""
     raise InvalidInput("request", "only a command on a SQLite ledger can be joined")
 
 
@@ -561,6 +562,7 @@ def _stream_of(streams: dict[int, S], handle: int) -> S:
 
 
 def _checked_filter(field: str, name: str) -> str:
+    """Validate a name to filter by. An empty one is valid, and matches everything."""
     return name and check_name(field, name)
 
 

@@ -147,8 +147,9 @@ class SubmitOne(Write[int], frozen=True, tag="submit"):
 class BatchOpen(Write[int], frozen=True, tag="batch_open"):
     """Open a batch upload on this connection and return its handle.
 
-    Closing the connection aborts the upload. `key` identifies the batch for `BatchFind`. `restricted` is as for
-    `BatchResume`, if the option ``idempotency_key`` finds an earlier batch.
+    Closing the connection aborts the upload. `key` identifies the batch for `BatchFind`. With `keep`, it is not pruned
+    before a `BatchRelease`. `restricted` is as for `BatchResume`, if the option ``idempotency_key`` finds an earlier
+    batch.
     """
 
     answered_by: ClassVar[AnsweredBy] = AnsweredBy.INTAKE
@@ -275,6 +276,8 @@ class JoinRun(Request[str], frozen=True, tag="run_join"):
 class FollowBatch(Write[list[str]], frozen=True, tag="batch_follow"):
     """Let the rows of a joined command's batch start, and return notes on their limits.
 
+    A command *follows* the work that it waits for. The leading command starts that work only while it is followed.
+
     A paused batch is refused, unless the command `continues` it after a change of the owner.
     """
 
@@ -394,7 +397,10 @@ class WhyOf(Read[Why], frozen=True, tag="why"):
 
 
 class ActOn(Write[str | int], frozen=True, tag="act"):
-    """Cancel, pause, resume or replay work. Return the state's name for a single task, otherwise a count."""
+    """Cancel, pause, resume or replay work. Return the state's name for a single task or run, otherwise a count.
+
+    With `latest`, a run is replayed on the newest version of its workflow.
+    """
 
     verb: Verb
     scope: Scope
@@ -434,7 +440,10 @@ class RunStart(Write[int], frozen=True, tag="run_start"):
 
 
 class PublishOn(Write[int], frozen=True, tag="publish"):
-    """Publish a definition as the current version of its workflow name, and return its version number."""
+    """Publish a definition as the current version of its workflow name, and return its version number.
+
+    With `by_tenant`, a name that is reserved for the operator is refused.
+    """
 
     creates_ledger: ClassVar[bool] = True
     definition: bytes
@@ -911,7 +920,7 @@ class SignalTask(Write[SignalReceipt | None], frozen=True, tag="task_signal"):
     """Deliver an event to one task, for its `Context.wait_for`. With `since`, only to the wait that began then.
 
     The answer is None without `receipt`, because a client of release 0.3.0 can read no other. `hints` are as in
-    `StepRecord`.
+    `StepRecord`. `key` is the event's idempotency key.
     """
 
     deduplicated: ClassVar[bool] = True

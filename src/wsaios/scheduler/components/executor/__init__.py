@@ -9,5 +9,7 @@ Terms used in this package:
 - call: one invocation of a handler, for one attempt or a micro-batch. A call takes one slot.
 - row: one task of a window or of a micro-batch, also outside a batch.
 - ref: the (task id, fence) that identifies an attempt.
-- priority class: an index into `PRIORITY_CLASSES`; larger is more urgent.
+- priority class: an index into `PRIORITY_CLASSES`; larger is more urgent. Class 0 is bulk.
+- counter: the slot time that a tenant has used in a lane, divided by its weight. Fair sharing serves the lowest first.
+- previous executor: that of a core that was discarded after a failed commit. The `inherit` methods take over from it.
 """

@@ -49,6 +49,8 @@ class Forecast:
         if shares is None:
             return 0, []
         own_windows: list[ShardWindow] = []
+        # The other tenants' windows, by tenant: those that go first whatever the counters say, and those for which the
+        # counters decide.
         first_by_position: dict[str, list[ShardWindow]] = {}
         by_tenant: dict[str, list[ShardWindow]] = {tenant: [] for tenant in suspended}
         for window in windows:
@@ -97,10 +99,12 @@ class Forecast:
         waits = [0.0 if limiter.adaptive is None else max(0.0, limiter.adaptive.closed_us - now_us)]
         for unit, rate in limiter.rates.items():
             amount = cost_of(options, unit) * (1 + (calls if unit == REQUESTS else tasks))
+            # `held` is set aside for calls that wait for a worker, and when those begin is unknown.
             if rate.held and amount > rate.limit - rate.held:
                 return None
             waits.append(rate.all_taken_us(max(1, amount), now_us) - now_us)
         concurrency = min([limiter.most, *calls_by_resource])
+        # Rates are in `waits` already. The other units become free only when calls end.
         lacks = set(limiter.lacks(options, now_us)).difference(limiter.rates)
         free_calls = 0 if lacks else max(1, concurrency - limiter.running)
         calls_to_end = calls + 1 - free_calls

@@ -1,6 +1,9 @@
 """Find the waiting gateway requests that a task of lower priority would overtake, because it has waited much longer.
 
 A gateway request, or *online call*, is a task with the flag ``TRANSIENT``: its caller is waiting for the answer.
+
+Such a request is overtaken only once. When a task starts ahead of it, `LaneFiller` sets `overtaken` on its window, and
+gives the next slot to the request. So tasks that have waited long get at most every second slot while requests wait.
 """
 
 from typing import NamedTuple
@@ -20,9 +23,13 @@ class WaitingCall(NamedTuple):
 
 
 def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list[WaitingCall]:
-    """Return the online calls of higher priority that wait for the slot or a limit that `head` is about to take."""
-    head_is_online = window.shard.priority_class and head.body.flags & Flag.TRANSIENT
-    if head_is_online or isinstance(executor.ordering.policy, Fcfs):
+    """Return the online calls of higher priority that wait for the slot or a limit that `head` is about to take.
+
+    There are none if `head` is protected by this rule itself, or if the policy is `Fcfs`, which ignores priorities.
+    """
+    # The rule does not protect online calls of the bulk class, which is class 0. They count as ordinary tasks.
+    head_is_protected = window.shard.priority_class and head.body.flags & Flag.TRANSIENT
+    if head_is_protected or isinstance(executor.ordering.policy, Fcfs):
         return []
     limiters = executor.slots.limiters.of(window.shard, window.lane)
     calls = []
@@ -33,13 +40,17 @@ def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list
         competes = not other.parked or (
             other.parked is Parked.LIMIT and executor.arbiter.waiting.parked_for.get(shard_id) in limiters
         )
+        # Despite its higher priority, the call does not sort before `head`, because `head` has waited longer.
         if competes and task.body.priority > head.body.priority and task.key >= head.key:
             calls.append(WaitingCall(other, task))
     return calls
 
 
 def next_in_turn(executor: Executor, calls: list[WaitingCall], now_us: int) -> WaitingCall | None:
-    """Return the first of the calls that have been overtaken once already, and that their limits allow to start."""
+    """Return the call that gets the next slot: the first that has been overtaken and that its limits allow to start.
+
+    Return None if there is none, so that the task of lower priority may start.
+    """
     for call in sorted(calls, key=lambda call: call.task.key):
         window = call.window
         options = executor.options(call.task, window.shard.handler)

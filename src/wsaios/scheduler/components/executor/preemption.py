@@ -85,6 +85,7 @@ class Preemption:
             return
         queue = self._ready_index.lanes[lane]
         first: Head | None = None
+        # The first window changes only if the caller has parked it.
         while (head := queue.best()) is not None and head != first:
             first = head
             _, _, shard_id = head
@@ -119,6 +120,7 @@ class Preemption:
             The selected calls, and whether they free enough slots for the window.
         """
         claim = self._yields.claim(lane, window)
+        # `claim` is whichever gets the next slot: a suspended call, or else the head of the window.
         if claim.suspended and ahead:
             return [], False
         room = max(0, self._ready_index.slots.room(lane, claim.priority_class))
@@ -128,6 +130,7 @@ class Preemption:
         self._pending_count += len(chosen)
         if chosen:
             self._first_timeout_us = min(self._first_timeout_us or now_us + YIELD_TIMEOUT_US, now_us + YIELD_TIMEOUT_US)
+        # A coroutine may not reach a checkpoint in time. If another call could be preempted instead, check again then.
         if (
             not ends_at_once
             and self._first_timeout_us

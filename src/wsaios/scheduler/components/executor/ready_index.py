@@ -81,6 +81,7 @@ class ReadyIndex:
         if window is None:
             window = self.windows[shard.id] = ShardWindow(shard, complete=complete)
             self._touched[shard.id] = window
+            # Class 0 is bulk. A gateway request always calls a model, and is never a row of a batch.
             if shard.priority_class and not shard.batch and shard.handler.startswith(MODEL):
                 self.online_windows[shard.id] = window
             self.resolve(window)
@@ -159,6 +160,7 @@ class ReadyIndex:
         for window in windows:
             spec = self.handlers.get(window.shard.handler)
             lane = lane_of(window.shard, self.handlers)
+            # The rows of a batch that is still being uploaded stay parked for that reason.
             if window.parked is Parked.UPLOADING:
                 continue
             if spec is None or not self.can_run(lane, spec.name):

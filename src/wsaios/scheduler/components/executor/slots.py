@@ -78,6 +78,7 @@ class Slots:
         room = self.room(lane, priority_class) - self.lent[lane]
         if room > 0:
             return room
+        # Calls of models may be running in the lent slots. Such a slot was subtracted twice, as taken and as lent.
         running = (call for call in set(self._reservations.values()) if call.lane == lane and not call.released_for)
         model_calls = sum(call.shard.handler.startswith(MODEL) for call in running)
         return max(0, room + min(model_calls, self.lent[lane]))
@@ -166,6 +167,7 @@ class Slots:
         old_reasons = reservation.released_for
         new_reasons = old_reasons | why if released else old_reasons & ~why
         self.limiters.set_waiting(reservation, released_for=new_reasons, blocked=reservation.blocked)
+        # A slot counts as lent only if that is the sole reason. Any other reason frees it for all tasks.
         if old_reasons == LENT:
             self.lent -= Counter([reservation.lane])
         if new_reasons == LENT:
@@ -230,6 +232,7 @@ class Slots:
         """Take over the reservations, rate usage and timings of a previous executor, but not its capacities."""
         for ref in old:
             reservation = old.reservation(ref)
+            # Every ref of `old` has a reservation. This only rules out None for the type checker.
             if isinstance(reservation, Reservation):
                 self._reservations[ref] = reservation
         for reservation in set(self._reservations.values()):
@@ -238,8 +241,10 @@ class Slots:
                 self._taken_by_class[reservation.lane][reservation.shard.priority_class] += not reservation.released_for
             if reservation.released_for == LENT:
                 self.lent[reservation.lane] += 1
+            # The new executor's fair-share counters start at zero, so they contain no charge for this call.
             reservation.charged = 0.0
             if reservation.yield_state is not None:
+                # The request to yield may have been lost with the failed commit, so let the call be asked again.
                 reservation.yield_state.asked_us = None
             if reservation.key:
                 self._acquire_key(reservation)

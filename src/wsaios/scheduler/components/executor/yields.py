@@ -1,4 +1,8 @@
-"""Suspension and resumption of calls that yield their slots at a checkpoint."""
+"""Suspension and resumption of calls that yield their slots at a checkpoint.
+
+A *checkpoint* is a place at which a handler lets the scheduler suspend it. Under the ``mlfq`` policy, a call yields
+there once it has run for its *time quantum*. It then drops one *level*, which gives it a later sort key.
+"""
 
 from collections.abc import Callable
 
@@ -101,6 +105,7 @@ class Yields:
             reservation = self._ready_index.slots.reservation(ref)
             if (
                 reservation is not None
+                # Queue a micro-batch only once, under its first attempt.
                 and ref == reservation.refs[0]
                 and reservation.released_for & SUSPENDED
                 and reservation.yield_state is not None

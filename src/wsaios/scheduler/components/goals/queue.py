@@ -289,6 +289,7 @@ class GoalQueue:
 
 def _view(goal: Goal, progress: Progress) -> GoalView:
     options = goal.options
+    # Values that were measured with an earlier metric are not shown.
     current = progress if progress.metric == options.metric else Progress()
     view: GoalView = {
         "id": goal.id,

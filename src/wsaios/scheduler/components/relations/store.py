@@ -68,6 +68,7 @@ class RelationStore:
     def __init__(self, *, sink: Sink | None = None) -> None:
         self._sink = sink
         self._loaded = False
+        # The entities and links that were removed before `load`, which has to remove them from the stored ones too.
         self._remove_on_load: dict[str | _LinkKey, None] = {}
         self.revision = 0
         self._clear()

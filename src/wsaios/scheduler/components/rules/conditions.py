@@ -16,7 +16,10 @@ _Path = tuple[str, ...]
 
 
 class Results(msgspec.Struct):
-    """The rules that hold for one goal and those that failed, with the inputs of their last evaluation."""
+    """The rules that hold for one goal and those that failed, with the inputs of their last evaluation.
+
+    `state_mark` is the marker that `changes_since` returned for the state at that time.
+    """
 
     state: StateReader
     relations: RelationReader
@@ -59,6 +62,7 @@ class Conditions:
         if results is None or results.state is not state or results.relations is not relations:
             results = self._results[key] = Results(state, relations)
             stale.update(self._rules)
+        # A change at a path affects the rules that read below it, at it, or above it.
         for path in _update_inputs(results, msgspec.to_builtins(dict(goal)), msgspec.to_builtins(list(outcomes))):
             stale.update(self._reading_below.get(path, ()))
             for length in range(1, len(path) + 1):

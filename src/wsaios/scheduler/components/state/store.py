@@ -58,7 +58,9 @@ class StateStore:
         self._watches: list[Watch] = []
         self._loaded = False
         self._chain = 0  # how many watchers are running, each called by a write of the one before
+        # The keys that were deleted before `load`, which has to delete them from the stored state too.
         self._delete_on_load: dict[str, None] = {}
+        # The keys of the latest writes, for `changes_since`.
         self._recent: deque[str] = deque(maxlen=_RECENT_KEYS)
         self._mark = 0  # counts the writes
         self.watch_failures: deque[WatchFailure] = deque(maxlen=FAILURES_KEPT)
@@ -240,6 +242,7 @@ class StateStore:
         for key, fact in changes:
             # Wrap the value: None is a valid state value, but in a Change it means that the fact was deleted.
             self._sink(Change(self.component, key, None if fact is None else msgspec.structs.asdict(fact)))
+        # This write has deleted a fact. Store its revision, so that no version repeats after a restart.
         if self._tree.deleted_at == self._tree.revision:
             self._sink(Change(self.component, LAST_DELETION, {"value": self._tree.deleted_at}))
 

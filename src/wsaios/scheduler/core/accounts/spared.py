@@ -76,6 +76,7 @@ class SparedWork:
         for work, is_new in unchecked:
             if isinstance(work, Batch):
                 self._mark_batch(work, lineages.inherited(lineage_in(work.meta)).spared_from)
+            # Skip a task that has left memory, and a durable function's clean-up (`cleans`), which gets no mark here.
             elif table.tasks.get(work.id) is work and not (work.body.durable and work.body.durable.cleans):
                 lineage = lineages.of(work)
                 self._mark_task(work, (lineages.inherited(lineage) if is_new else lineage).spared_from)
@@ -119,6 +120,7 @@ class SparedWork:
         """Add the new changes to `pending` and to the commit."""
         table = self._table
         for name, spared_from in table.lineages.new_marks.items():
+            # Its cancellation no longer counts as routine, that is, as a trigger's replacement by its next firing.
             table.lineages.replaced.withdraw(name)
             self.pending[name] = MarkChange(spared_from, table.now_us)
             table.commit.facts.append((_FACT, name, [spared_from, table.now_us]))
@@ -162,6 +164,7 @@ class SparedWork:
         latest = max(changes, key=lambda change: change.at_us)
         cancelled_above = (cancellations[work] for work in cancellations.keys() & lineage.above)
         is_cancelled_since = any(cancelled_us > latest.at_us for _, cancelled_us in cancelled_above)
+        # A later cancellation overrides the change. Otherwise it only adds or removes a mark, and never replaces one.
         if is_cancelled_since or bool(latest.spared_from) == bool(mark):
             return None
         return latest.spared_from

@@ -72,6 +72,7 @@ class Upgrade:
         durable = task.body.durable
         assert durable is not None  # the migration has listed only such tasks
         lineage = goal_lineage or self._lineage_below(durable.parent)
+        # `passed` is the part of its usage that the record of its parent already includes.
         self._charge(lineage.charged, _minus(task.body.spend or NOTHING, durable.passed or NOTHING))
         if isinstance(task, Task):
             task.body.lineage = lineage if lineage.above else None
@@ -105,6 +106,7 @@ class Upgrade:
         assert durable.budget is not None
         self._table.lineages.open_account(task, durable.budget.most / BILLION)
         durable.budget = None
+        # This adds nothing, but stores the task's usage so far for its new account.
         self._book.charge_own(task, NOTHING)
         self._table.touch(task)
         self._table.ask(records_of(LATE, prefix_of(task.id)), partial(self._move_late_usage, encode(task.id)))

@@ -1,4 +1,9 @@
-"""Start, continue and interrupt the cascades of all batches."""
+"""Start, continue and interrupt the cascades of all batches.
+
+`cascade/__init__.py` describes the phases. A row is *held* while it may call neither model. A *look-up* searches the
+earlier batches for the expensive model's answer to a row. A row's *training role* says why a classifier is trained on
+it, and is empty if none is.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -52,6 +57,7 @@ class Cascades:
         self._cycle = cycle
         self._is_sweeping = is_sweeping
         self._procedures: dict[int, _RunningProcedure] = {}
+        # By batch, the shards whose ready rows have yet to be put on hold.
         self._starting_shards: dict[int, set[int]] = {}
         self.rows = CascadeRows(table)
 
@@ -88,9 +94,11 @@ class Cascades:
     def holds_looked_up(self, batch: Batch, task: Task, looked_up: FoundRow) -> bool:
         """Hold a row that has been looked up, if it takes part in a new cascade. Return whether it is held.
 
-        A row for which the look-up has found an answer keeps the training role that it had in an earlier cascade, and
-        reuses the answer when it is released. So the rows of the earlier sample are not trained on, and are drawn again
-        at no cost. A row with a training role takes part only if the cheap model is an embedding model.
+        If the look-up has found an answer, the row reuses it when it is released. The row also keeps the training role
+        that it had in an earlier cascade. The rows of that cascade's sample have no role, so they are not trained on,
+        and the new sample can draw them again at no cost.
+
+        A row with a role takes part only if there is a classifier, that is, if the cheap model is an embedding model.
         """
         if not looked_up.cascade_key or task.body.cascade is not None or self._cascade_of(batch).phase != "starting":
             return False
@@ -148,6 +156,7 @@ class Cascades:
     def _begin(self, batch: Batch, cascade: Cascade) -> _RunningProcedure | None:
         """Start a procedure. Return None if some rows have yet to be put on hold."""
         procedure = Procedure(self._table, self.rows, self._cycle.stops, batch, cascade)
+        # Set if the batch has stopped and its remaining rows are being failed.
         failure = self._cycle.stops.failing.get(batch.id)
         if cascade.phase == "starting":
             self._hold_rows(batch)
@@ -211,6 +220,11 @@ class Cascades:
         return self._may_run(batch) and self._cycle.stops.failing.get(batch.id) == running.failure
 
     def _may_run(self, batch: Batch) -> bool:
+        """Return whether a batch's procedure may run now.
+
+        It may not during a pause or a sweep, while no task may start at all (`cycle.held`), or while the batch has to
+        wait for the command that it belongs to (`excludes`).
+        """
         paused = self._table.paused
         cycle = self._cycle
         is_paused = "all:*" in paused or f"batch:{batch.id}" in paused

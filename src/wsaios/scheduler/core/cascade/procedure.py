@@ -202,12 +202,14 @@ class Procedure:
         cascade = self._cascade
         definition = self._definition
         roles, order, answered = yield from self._survey()
+        # The role "reused" includes the rows whose answer comes from an earlier batch without a cascade.
         reused = [task_id for task_id in order if roles[task_id] == "reused"]
         trainable = [task_id for task_id in order if roles[task_id] != "reused"]
         targets = definition.agreement, definition.confidence, definition.provider_batch
         training = Training(len(trainable), len(definition.labels or ()), *targets, self._recalls)
 
         # The rows without an answer must pay for the training and the sample, unless an earlier batch has done so.
+        # The rows of such a batch's sample are those that have an answer but no training role.
         has_sample = any(not roles[task_id] for task_id in answered)
         unanswered = len(set(trainable) - answered)
         if not has_sample and training._replace(rows=unanswered).is_too_small:

@@ -102,7 +102,9 @@ class LimitArbiter:
         # The shards that the last `wake` returned, and how many wake-ups in a row have started no task.
         self._last_woken: set[int] = set()
         self._futile_wakes = 0
+        # Whether the next `wake` was requested only because the last one started no task.
         self._repeats_wake = False
+        # When `defer_checks` put off the check of each limit, by name.
         self._deferred_since_us: dict[str, int] = {}
 
     def rows(self, window: ShardWindow, spec: HandlerSpec, now_us: int, is_eligible: IsEligible) -> int:
@@ -123,6 +125,7 @@ class LimitArbiter:
         for limiter in limiters:
             if limiter.rates or options.resources:
                 unit = limiter.oversized_unit(options)
+                # `TASKS` means that the limit allows no calls at all. The task then waits for the limit to be raised.
                 if unit is not None and unit != TASKS:
                     return NEVER
             rows = limiter.rows(options, now_us, single=spec.batch_size == 1)
@@ -133,6 +136,7 @@ class LimitArbiter:
             if spec.reserved_share and window.shard.priority_class < len(PRIORITY_CLASSES) - 1:
                 calls = self.limiters.unreserved_calls(limiter, spec.name)
                 rows = min(rows, calls) if spec.batch_size == 1 or calls <= 0 else rows
+            # A gateway request that has been overtaken goes next, even before earlier waiters; see `overtaking.py`.
             if rows > 0 and limiter.queue and not window.overtaken:
                 rows = self._rows_beside_waiters(
                     limiter, window, head, rows, now_us, is_eligible, single=spec.batch_size == 1
@@ -181,6 +185,7 @@ class LimitArbiter:
         shard_id = window.shard.id
         for limiter in self.limiters.of(window.shard, window.lane):
             wait = limiter.queue.setdefault(shard_id, LimitWait(now_us))
+            # Backdate the wait, so that the capacity is kept free from now on.
             wait.since_us = min(wait.since_us, now_us - HOLD_US)
             if self._parked_for.get(shard_id) is limiter:
                 # No other call can finish before this task starts, so allow no backfilling.
@@ -547,6 +552,7 @@ class LimitArbiter:
                 limiter, options, waiter_options, lacks, None if ends_in_time else self.limiters.run_us
             ):
                 return 0
+            # `_may_backfill` has checked the resources of only one call.
             if lacks and options.resources and single:
                 rows = min(rows, 1)
             if (

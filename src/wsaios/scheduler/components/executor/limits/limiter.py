@@ -170,10 +170,12 @@ class Limiter:
         for unit, rate in self.rates.items():
             cost = cost_of(options, unit)
             room = rate.room(now_us)
+            # A task that declares no cost still waits while the rate is used up.
             affordable = MANY if room > 0 else 0
             if cost:
                 affordable = room // cost
             calls = min(calls, affordable)
+            # A micro-batch is one request, however many rows it has.
             rows = rows if unit == REQUESTS else min(rows, affordable)
         return calls if single or calls <= 0 else rows
 

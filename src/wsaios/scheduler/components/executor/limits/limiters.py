@@ -22,6 +22,9 @@ class Limiters:
     A limit is *configured* by a user, or *declared* by a lane or handler for itself. Call and resource counts
     are exact: `recount` can rebuild them from the reservations at any time.
 
+    A limit's name is a kind and a subject, as in ``tenant:acme``. A *wildcard* has the subject `EACH`, and gives every
+    subject of its kind a limiter of its own.
+
     Attributes:
         any: At least one limit is defined.
         learns: At least one limit is adaptive.
@@ -42,6 +45,7 @@ class Limiters:
         self._declared: dict[str, Limit] = {}
         # For each lane that workers share, the handlers that run on those workers.
         self._on_workers: dict[str, frozenset[str]] = {}
+        # The limiters of the previous executor, until their successors have taken over their token buckets.
         self._inherited: dict[str, Limiter] = {}
         self._by_scope: dict[Scope, tuple[Limiter, ...]] = {}
         self.usage = Usage(self.limiters)
@@ -124,8 +128,11 @@ class Limiters:
     def unreserved_calls(self, limiter: Limiter, model: str) -> int:
         """Return how many more calls of a model may start under a limit without using its interactive reserve.
 
-        A tenant's limit keeps no reserve while the tenant runs a task that could be waiting for these calls. Otherwise
-        more such tasks would start in their place, until they fill the quota and none can finish.
+        The reserve is the part of the limit that is kept free for the interactive class.
+
+        A tenant's limit keeps no reserve while the tenant runs a task that could be waiting for this model. The reserve
+        holds back only models, so more of the waiting tasks would start instead of the model's calls. They would fill
+        the tenant's limit, and none of them could finish.
         """
         free = limiter.most - limiter.running
         unreserved = free - limiter.online_reserve
@@ -135,6 +142,11 @@ class Limiters:
         return unreserved if all(map(self._reserves_on_server, others)) else free
 
     def _reserves_on_server(self, handler: str) -> bool:
+        """Return whether a handler is a model on a server that has a reserve.
+
+        Running calls of such a model are no reason to lift a tenant's reserve. They wait only for their server, and the
+        reserve holds them back too.
+        """
         # Of all models, only those on a server declare an adaptive limit.
         limit = self._declared.get(f"handler:{handler}")
         return self.has_reserve(handler) and limit is not None and limit.learn is not None
@@ -162,6 +174,7 @@ class Limiters:
             return
         if not reservation.delayed:
             for limiter in self.of(reservation.shard, reservation.lane):
+                # Refund what `take` has charged to the rates. `_end_delay` charges it again when the call begins.
                 limiter.settle(reservation, None)
                 _set_aside(limiter, reservation, 1)
                 if limiter.queue:
@@ -177,8 +190,11 @@ class Limiters:
             self._end_delay(reservation, None)
         for limiter in self.of(reservation.shard, reservation.lane):
             limiter.release(reservation)
+            # After the call's last attempt, correct the rates from its estimated cost to what it has really used.
             if limiter.rates and not reservation.unfinished and limiter.settle(reservation, now_us):
                 self.usage.changed[limiter.name] = None
+            # Waiters may have room now if the limit counts running calls or resources, or if a rate may have got a
+            # refund: the call never started, or it has reported what it used (`spent`).
             if limiter.queue and (limiter.frees_on_finish or now_us is None or reservation.spent):
                 self.dirty[limiter.name] = None
 

@@ -51,6 +51,7 @@ class TokenBucket:
         self._reduce_deficit(self._deficit - self._deficit_at(now_us), now_us)
         layers = self._layers
         layers.append((now_us, amount * self.per_us))
+        # Merge the two oldest layers, to bound the memory.
         if len(layers) > _MAX_LAYERS:
             (_, oldest_amount), (second_us, second_amount) = layers[:2]
             layers[:2] = [(second_us, oldest_amount + second_amount)]

@@ -26,6 +26,7 @@ class Usage:
         self.changed: dict[str, None] = {}
         self.stored: dict[str, RateUsage] = {}
         self._limiters = limiters
+        # The keys of the usage that was taken over from a previous executor, and has yet to be written again.
         self._inherited: dict[str, None] = {}
         self._expiry_heap: list[tuple[int, str]] = []
 
