@@ -13,7 +13,7 @@ class ChangeFeed:
     """Wakes the subscribers of whatever changed, after the commit.
 
     Nothing is queued: a subscriber reads the current state when it is ready to, so a slow one costs no memory.
-    Subscribers do not count as waiting callers, so commits may still linger.
+    Subscribers do not count as waiting callers, so `Linger` may still delay commits.
     """
 
     def __init__(self) -> None:

@@ -3,12 +3,12 @@
 Details of the design in docs/adr/0022:
 
 - `Ledger.prepare` snapshots a commit, so later decisions cannot change it.
-- Only shard refills may be queried while steps continue. The core tracks the rows that enter or leave meanwhile and
-  corrects the answer.
+- The core waits for the answers to a commit's queries, except for those that refill a shard's window. It tracks the
+  rows that enter or leave the shard meanwhile, and corrects that answer.
 - If fewer than 16 events are pending, they wait for the commit to finish, because a step for each would take the GIL
   from the ledger thread.
 - A commit of outcomes that nothing waits for is delayed by up to 1 ms, to share it with the next submission.
-- Pruning holds back events at every other step, so that it progresses under load.
+- While pruning waits for the ledger, every other step takes no events, so that pruning progresses under load.
 """
 
 import asyncio

@@ -81,6 +81,7 @@ class Inbox:
                 continue
             if len(event.reports) > report_count:
                 if report_count:
+                    # The token stays with the rest, so the engine gets its reply after the last report's commit.
                     taken.append(Reported(None, event.reports[:report_count]))
                 self._events = [Reported(event.token, event.reports[report_count:]), *events[index + 1 :]]
                 return taken if pending.room_bytes > 0 else taken + self._take_submissions()

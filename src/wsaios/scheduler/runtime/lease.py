@@ -53,6 +53,7 @@ class Lease:
                 return
             # The event loop resets this count when it gets to the acknowledgement.
             self._missed_rounds += 1
+            # Warn once, when the event loop has been blocked for a whole lease period.
             if self._missed_rounds == int(1 / _RENEW_FRACTION) + 1:
                 hint = "if a coroutine makes a blocking call, make it a plain function or await an async equivalent"
                 self._warn("the event loop is blocked, so no task can start", reason=hint)

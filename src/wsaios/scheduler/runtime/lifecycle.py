@@ -21,8 +21,9 @@ class Lifecycle:
     """Starts and stops the loop, the reader thread and pruning together. Both operations can be repeated.
 
     Attributes:
-        waits: After each `start`, start no task until `go`: more urgent work may not have reached the core yet.
-        drained: `hold` or `drain` was called, so `go` has no effect.
+        waits: Whether no task may start after `start` until `go` is called. A caller sets it if it first has to load
+            more work, which may be more urgent.
+        drained: Whether no more tasks may start, even after `go` or another `start`. `hold` and `drain` set it.
         stopping: Set once `stop` lets no more tasks start, so that calls which only wait need not use the grace period.
         grace_s: How long `stop` waits for running tasks.
         model_grace_s: The grace period of model calls, if it is the longer one. Interrupted calls may be billed.
@@ -111,20 +112,24 @@ class Lifecycle:
         self._reader.stop()
 
     async def _let_calls_finish(self) -> bool:
-        """Start no more tasks, and give running calls their grace period. Return whether the loop responded in time."""
+        """Start no more tasks, and give running calls their grace period. Return whether the loop responded in time.
+
+        First wait for the loop to dispatch the calls that it has started. Then all calls get `grace_s`, unless that
+        wait has already used it up. Model calls get `model_grace_s`, which runs at the same time and may end later.
+        """
         self._loop.post(Hold(held=True))
         # The previous step may still be starting tasks; the engine must receive them before it is drained.
         dispatched = asyncio.create_task(self._wait_for_dispatch())
         # No step runs while the ledger is unavailable, so limit this wait to the grace period too.
         done, _ = await asyncio.wait((dispatched,), timeout=self.grace_s)
         self.stopping.set()
-        until_s = time.monotonic() + self.model_grace_s
-        # A slow step may be starting model calls, which have their own grace period.
-        while not (dispatched.done() or self._loop.rebuilding()) and (left_s := until_s - time.monotonic()) > 0:
+        models_end_s = time.monotonic() + self.model_grace_s
+        # If the dispatch is late, it may still start model calls. Wait for it during their grace period too.
+        while not (dispatched.done() or self._loop.rebuilding()) and (left_s := models_end_s - time.monotonic()) > 0:
             await asyncio.wait((dispatched,), timeout=min(left_s, _DRAIN_POLL_S))
         dispatched.cancel()
         if not await self._engine.drain(self.grace_s if done else 0.0):
-            await self._wait_for_calls(MODEL, until_s)
+            await self._wait_for_calls(MODEL, models_end_s)
         return bool(done)
 
     async def _requeue_running(self) -> None:
@@ -133,7 +138,8 @@ class Lifecycle:
         self._engine.recall(whole=True)
         self._requeued = True
         self._loop.post(RequeueRunning())
-        # Keep the loop running while commands clean up, so that what they print meanwhile is stored.
+        # The programs of workflows' `command` steps get a few seconds between SIGTERM and SIGKILL. Keep the loop
+        # running until they have exited, so that what they print meanwhile is stored.
         await self._wait_for_calls(COMMAND_HANDLER, time.monotonic() + STOP_S)
 
     async def _wait_for_step(self) -> None:

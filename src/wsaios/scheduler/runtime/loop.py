@@ -103,6 +103,7 @@ class Loop:
         self.recorders = Recorders(log)
         self.pending_rows = 0
         self.pending_bytes = 0
+        # Set while the loop sleeps and could not process a new event anyway; see `_wait`.
         self._ignore_posts = False
         self._query_answers: list[Committed] = []
         self._step_wanted = True
@@ -373,6 +374,7 @@ class Loop:
     def _report_commit(self, pending: PendingCommit, committed: Committed | None) -> None:
         """Tell the core that a commit is durable, and keep the answers to its queries for the next step."""
         assert self.core is not None
+        # `again` says that the commit has queries. It then counts as a success only once `_step` has the answers.
         if not pending.effects.again:
             self._recovery.succeeded()
         self._failpoint("driver.after_commit")
@@ -399,6 +401,7 @@ class Loop:
 
     def _may_step(self) -> bool:
         """Return whether the core has something to process, and need not wait for a commit in flight first."""
+        # A ledger job runs only when no commit is in flight, so let the pipeline empty for it.
         if not self._pipeline.empty() and (self._ledger_jobs or self._pipeline.exclusive()):
             return False
         return (
@@ -684,6 +687,7 @@ def _fill_fetched_payloads(works: list[Work], committed: Committed) -> None:
     for work in works:
         for attempt in work.attempts:
             if attempt.codec == _FETCH:
+                # A clean-up gets the arguments of the cancelled durable function, whose id is in `cleans`.
                 task_id = attempt.cleans or attempt.task
                 if attempt.cleans and task_id not in payloads:
                     # The cancelled task has been deleted, so its clean-up fails for lack of arguments.

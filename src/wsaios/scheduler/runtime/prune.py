@@ -101,6 +101,7 @@ class Pruning:
         return True
 
     async def _erase_deleted(self, *, compact: bool) -> None:
+        """Remove deleted rows from the ledger's files. `compact` also drops the free space, which may hold them."""
         is_erased = await self._loop.run_between_steps(partial(self._ledger.erase_deleted, compact=compact))
         if compact:
             self.not_erased = "" if is_erased else "another program is reading the ledger"

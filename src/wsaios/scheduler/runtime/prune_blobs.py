@@ -64,6 +64,8 @@ class BlobSweep:
             yield True
 
     def _may_delete(self, last_use: Record, released: set[str], began_us: int) -> bool:
+        """Return whether an unused blob is old enough. `released` has the blobs of the tasks that have been pruned."""
+        # The value is the time of last use. `UPLOADED` follows it if a client may still submit a task for the blob.
         lost_last_task = last_use.key in released and not last_use.value.endswith(blobs.UPLOADED)
         return int(last_use.value.removesuffix(blobs.UPLOADED)) < (began_us if lost_last_task else self._before_us)
 

@@ -101,8 +101,8 @@ class StepSweep:
         terms = self._ask(RecordsByKey(accounts.ACCOUNTS, tuple(map(accounts.terms_key, sorted(pruned))), 0)).records
         by_key = {record.key: msgspec.json.decode(record.value, type=accounts.Terms) for record in terms}
         capped = {key for key, stored in by_key.items() if stored.cap is not None}
-        # Work cannot start without the terms of the accounts above it. What a command's run has started may go on for
-        # ever, so those terms are never deleted.
+        # An account's `Terms` hold its caps, and work cannot start without those of the accounts above it. What a
+        # command's run has started may go on for ever, so that run's terms are never deleted.
         kept_for_ever = {key for key, stored in by_key.items() if stored.command and stored.started_work} - capped
         changes = []
         for record, name in work_of.items():
@@ -124,6 +124,7 @@ class StepSweep:
         return pruned | set(map(encode, self._pruned_tasks(tasks))) | {encode(run_id, "run") for run_id in runs}
 
     def _delete_functions(self, tasks: list[int]) -> None:
+        """Delete the steps, events and other records of these durable functions."""
         changes = [
             RecordChange(collection, record.key, None)
             for task in tasks
@@ -183,4 +184,5 @@ class StepSweep:
 
 
 def _parent_of(record: Record) -> int:
+    """Return the parent in a `KEPT` record, whose key has the protected work and then its parent."""
     return int(record.key.partition("/")[2])

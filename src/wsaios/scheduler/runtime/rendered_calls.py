@@ -63,7 +63,7 @@ def _render(attempt: Attempt, definition: BatchDefinition, handler: str, specs: 
     if attempt.codec == Codec.RAW:
         spec = specs.get(handler)
         expensive = specs.get(definition.expensive_handler)
-        # Leave out the results that were appended for stages after this one.
+        # A probe repeats the request of a row that has moved on. Leave out the results that were appended since.
         stored = attempt.payload.rsplit(RESULT_SEPARATOR, attempt.later_stages)[0]
         attempt.payload = render_payload(definition, stored, handler, spec, expensive)
         attempt.codec = _JSON

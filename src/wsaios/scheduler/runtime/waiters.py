@@ -72,7 +72,7 @@ class Waiters:
     def listen(self, listener: Listener, *, waits: bool = True) -> Callable[[], None]:
         """Pass every finished task to `listener`, and return a function that unregisters it.
 
-        With `waits=False` the listener tolerates a short delay, so commits may still linger.
+        With `waits=False` the listener tolerates a short delay, so `Linger` may still delay commits.
         """
         self._listeners[listener] = waits
         self.on_wait()

@@ -87,6 +87,7 @@ def _ask(study: optuna.Study, question: Question, genes: dict[str, BaseDistribut
         if gene is None:
             params[name] = dimension.at(0)
         elif isinstance(dimension, Choices) or dimension.step:
+            # The gene is an index, and `at` takes a fraction of the dimension. Use the middle of that index's share.
             params[name] = dimension.at((gene + 0.5) / dimension.count)
         else:
             params[name] = int(gene) if dimension.integer else float(gene)

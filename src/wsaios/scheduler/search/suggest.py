@@ -1,6 +1,7 @@
 """The choice between repeating the best setting and exploring, which all samplers share.
 
 A *setting* is a strategy with a value for each of its parameters. A question's estimates are sorted best first.
+Its `size` is how many settings must have been tried before the sampler is asked; until then they are drawn at random.
 """
 
 import math
@@ -31,6 +32,7 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
     """
     estimates = question.estimates
     sampler = sampler_of(question.sampler) if any(map(_count_variables, question.strategies)) else None
+    # A goal sets `repeats`, because it gains from running its best setting. A standalone `Search` only explores.
     if question.repeats and (first := _setting_to_try_first(question, rng)):
         return first
     known = {setting_key(estimate.strategy, estimate.params) for estimate in estimates}.union(pending)

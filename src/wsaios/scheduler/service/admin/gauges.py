@@ -80,6 +80,7 @@ class GaugeReader:
         waiting = Counter[str]()
         try:
             for (lane, model), shard_ids in shards.items():
+                # All ready tasks are ahead of the last possible position.
                 count = await self._reads.ahead(shard_ids, ID_MAX, ID_MAX, ID_MAX)
                 queued[lane] = queued.get(lane, 0) + count
                 waiting[model] += count

@@ -38,6 +38,7 @@ class BatchDeletion:
         view = await self._inspector.batch(batch_id)
         if view.parent is not None and kind_of(view.parent) == "run":
             raise NotPossible("delete", view.id, f"a step of {view.parent}", "it is pruned together with that run")
+        # A `KEPT` record's key has the batch, and then a task that protects it from pruning.
         for record in await self._records.scan(KEPT, prefix_of(batch_id), "", _MAX_PARENTS, descending=False):
             parent = int(record.key.partition("/")[2])
             if await self._is_unfinished(parent):

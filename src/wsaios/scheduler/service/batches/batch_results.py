@@ -100,7 +100,10 @@ def _row_result(
 
 
 def _has_cut_prompt(batch: Batch, body: Body) -> bool:
-    """Return whether the other rows show that a prompt behind a row's result was cut."""
+    """Return whether the token counts of the batch's other rows show that a server has cut this row's prompt.
+
+    The prompt of a cheap model counts only if the row has kept that model's answer.
+    """
     discarded_handler = None if is_kept(body.cascade) else definition_of(batch.meta).cheap_handler
     prompts = (body.spend or NOTHING).longest_prompts
     return any(was_cut(batch.meta, prompt) for prompt in prompts if prompt.handler != discarded_handler)

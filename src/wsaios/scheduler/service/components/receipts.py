@@ -42,7 +42,8 @@ class Receipts:
     ) -> bytes:
         """Apply the write `number` unless the receipt at `key` has it, and return its answer once it is durable.
 
-        `check` is called just before the write, and may refuse it.
+        `again` says that the write may have been sent before. `check` is called just before the write, and may
+        refuse it.
 
         Raises:
             InvalidInput, VersionConflict, NotRunning: nothing was changed.

@@ -89,6 +89,7 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
         batch = core.table.batches.get(view.shard.batch)
         stop = None if batch is None else stop_of(batch.meta)
         return Blocker("pause", f"its batch {encode(view.shard.batch, 'batch')} is paused{f': {stop}' if stop else ''}")
+    # Priority class 0 is bulk, which degraded mode may hold back.
     if core.cycle.pauses.bulk_held and not view.shard.priority_class:
         return Blocker("pause", f"bulk tasks are {core.cycle.pauses.bulk_held}")
     # Only the core's own shard has the accounts.
@@ -97,6 +98,7 @@ def paused_or_missing(core: Core, view: TaskView, lane: str) -> Blocker | None:
 
 
 def _missing_for(core: Core, view: TaskView, lane: str) -> Blocker | None:
+    """Return the missing worker, handler or lane that blocks the task, if any."""
     executor = core.executor
     if view.live is not None and (reason := executor.unmet_demand(view.live, view.shard)):
         return Blocker("slot", reason, "no_worker")
@@ -106,6 +108,7 @@ def _missing_for(core: Core, view: TaskView, lane: str) -> Blocker | None:
 
 
 def _describe_quarantine(core: Core, task: Task) -> str:
+    """Say why a task waits for a *suspect*: a task that may have crashed the scheduler, and so must run alone."""
     running_alone = core.cycle.first_suspect
     trial = f"{TRIAL_US // 1_000_000} s"
     alone_us = core.cycle.quarantine.alone_us(task) if running_alone in {0, task.id} else None
@@ -156,6 +159,7 @@ def missing_handlers_and_lanes(core: Core) -> list[Blocker]:
         blockers.add(
             missing_handler_or_lane(core, shard.handler, shard.lane or (spec.lane if spec is not None else ""))
         )
+    # Leave out the missing labels and resources, which `missing_resources` describes.
     unmet = set(executor.unmet_demands.values())
     blockers.update(blocker for reason, blocker in _blockers_of_unsuited_tasks(core).items() if reason not in unmet)
     return sorted(filter(None, blockers), key=attrgetter("detail"))
@@ -215,6 +219,7 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
     block = _blocking_limit(core, view, now_us)
     if block is not None:
         head = window.head()
+        # The limit blocks the window's first task. If that has other options, it might not have blocked this one.
         is_behind_other = head is not None and head.id != task.id and head.body.options != task.body.options
         prefix = f"{encode(head.id)} is ahead of it and is waiting: " if head is not None and is_behind_other else ""
         detail = f"{prefix}{block.detail}{_held_by(block.holders)}"

@@ -22,6 +22,7 @@ AGED_IN_DELAY: Final = (
     "to count from their start, set age_from = 'due' in [policy.set]"
 )
 _COMPARED_TASKS: Final = 1000
+# The values of `parked` with which a window's tasks still wait their turn, and so count as ahead of later ones.
 _QUEUED_STATES: Final = frozenset({None, Parked.FILLING_MICRO_BATCH, Parked.LIMIT, Parked.CONCURRENCY_KEY})
 _SCOPE_OF_WINDOW: Final = {
     "lane": attrgetter("lane"),
@@ -153,6 +154,7 @@ def starts_in_s(core: Core, lane: str, priority_class: int, ahead: int, sort_key
     running_rate = fmean(1 / max(durations) for durations in calls)
     calls_ahead = _calls_before(core, lane, sort_key)
     ahead_us = fmean(list(map(held_us, calls_ahead)), list(calls_ahead.values())) if calls_ahead else held_us("")
+    # A call ahead counts with its usual time or, in a slot whose call has run longer than usual, with that age.
     ahead_rate = fmean(1 / max(ahead_us, age if age > usual_us else 0.0) for usual_us, age in calls)
     # The running calls must free a slot for it and for the prefetched ones, and then the calls ahead have to run.
     return ((prefetched + 1) / running_rate + ahead / ahead_rate) / (usable * 1e6)

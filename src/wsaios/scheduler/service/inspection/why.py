@@ -155,6 +155,7 @@ class WhyExplainer:
         now_us = self._clock.now_us()
         ahead, calls = await self._count_ahead(view, sort_key, *explain_start.competitors(core, lane))
         waits_s: list[float | None] = [explain_start.fills_for_s(core, view, now_us)]
+        # If a limit blocks the task while its lane has room, the lane adds no wait.
         if not limited or core.executor.slots.room(lane, view.shard.priority_class) <= 0:
             waits_s.append(explain_start.starts_in_s(core, lane, view.shard.priority_class, calls, sort_key, now_us))
         for bottleneck in explain_start.bottlenecks(core, view, task):

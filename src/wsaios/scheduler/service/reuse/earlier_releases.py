@@ -67,6 +67,8 @@ class EarlierAnswers:
         stored = {
             record.key: record.value for record in reads.asked(RecordsByKey(_COLLECTION, (_UNTIL, key), 0)).records
         }
+        # `_until_us` is when the ledger got its index, or 0 if it always had one. Any query of the index tells whether
+        # the ledger has yet to be migrated, in which case all its answers are earlier ones.
         unindexed = not stored and reads.asked(EntriesOfRows(0, "", ())).unindexed
         self._until_us = ID_MAX - 1 if unindexed else int(stored.get(_UNTIL, 0))
         self.done = RecordChange(_COLLECTION, key, b"") if self._until_us and key not in stored else None
@@ -135,6 +137,7 @@ class EarlierAnswers:
         if 0 < len(stage_results) < reached:
             # A row that reused an answer has no results for the stages before that one.
             results = {reached - 1: stage_results[-1]}
+        # The request is unknown if the row has not reached this stage, or if the stage's input is no longer stored.
         if stage > reached or (stage and stage - 1 not in results) or (reached and payload.codec != Codec.RAW):
             return None
         try:
@@ -156,6 +159,7 @@ class EarlierAnswers:
         period = self._period_of(part, body)
         # Release 0.2.0 let rows succeed with answers that were empty, filtered or broken off.
         is_doubtful = answer in _EMPTY_ANSWERS or (body.spend or NOTHING).finish_reason not in _COMPLETE_FINISH_REASONS
+        # Only the period before the handler's recorded history starts at 0; see `_periods`.
         is_of_release_0_2 = period is not None and period[0] == 0
         is_known = period is not None and not (is_of_release_0_2 and is_doubtful)
         return entry if is_known and (entry.job or entry.completion) else None
@@ -164,13 +168,15 @@ class EarlierAnswers:
         """Return the period in which all attempts ran that can have given the answer, if there is one."""
         starts = [at_us for state, at_us, *_ in body.history if state == State.RUNNING and at_us <= self._until_us]
         if body.cascade is None and len(handlers_of(part.batch)) == 1:
+            # Only the last attempt can have given the answer.
             first_us = last_us = max(at_us for state, at_us, *_ in body.history if state != State.SUCCEEDED)
         elif body.spilled or not (starts or body.cascade):
+            # The times of its attempts are unknown. `spilled` says that the body lacks the start of its history.
             return None
         else:
             first_us, last_us = (starts[0], starts[-1]) if starts else (body.accepted_us, body.accepted_us)
         if SHOWN not in part.batch.meta:
-            # A provider's batch keeps its model, but a direct call may have reached the next one.
+            # The batch used no provider batches, which keep their model. A direct call may have reached the next one.
             last_us = max(last_us, min(body.changed_us, self._until_us))
         return next(((start, end) for start, end in part.periods if start <= first_us and last_us < end), None)
 

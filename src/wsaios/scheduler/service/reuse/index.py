@@ -2,6 +2,7 @@
 
 The index has an *entry* for each request that a row has made, under the request's digest. Equal requests within a batch
 are told apart by their *occurrence* number. An *offer* is another batch's entry whose answer a row may reuse.
+An *open job* is a provider batch whose answers have yet to be collected. Its rows' entries have no `completion`.
 """
 
 from collections import defaultdict
@@ -57,7 +58,8 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
         payload = payloads.get(task)
         arguments = _arguments(look_up, payload)
         if arguments is None and payload is not None and blobs.MARK in payload.data:
-            # A large row has its arguments in a blob. Other rows count by their references, as the index has them.
+            # The row cannot be rendered without the values that were moved to blobs. Blobs are read only in this case,
+            # because the digests in the index were made from the references, not from their content.
             arguments = _arguments(look_up, _with_large_values(reads, shard.tenant, payload))
         if arguments is None:
             matches.append((FoundRow(task, None), None))
@@ -81,8 +83,9 @@ def find_rows(reads: Reads, look_up: LookUp) -> list[tuple[FoundRow, Schema]]:
 def _match_offers(
     reads: Reads, look_up: LookUp, origins: Origins, rows: list[FoundRow], entries: list[IndexEntry]
 ) -> None:
-    """Give each row the open job that owes its answer and, if the batch reuses answers, the answer that exists."""
+    """Give each row an open job that has the same request and, if the batch reuses answers, a stored answer."""
     definition = look_up.definition
+    # Only a cheap language model's answers need logprobs. A cheap embedding model gives ordinary vectors.
     is_cheap = look_up.shard.handler == definition.cheap_handler and kind_of(look_up.spec) is not EMBEDDING_MODEL
     offers = offers_for(reads, entries, origins, is_cheap=is_cheap)
     if look_up.sources is not None:
@@ -217,13 +220,19 @@ def _take_cut_marks(reads: Reads, rows: Sequence[FoundRow]) -> None:
 
 
 def _cascade_key(request: Request, occurrence: int) -> int:
+    """Return a row's place in a cascade's random order. It is a hash, so that a later batch draws the same rows."""
     return int.from_bytes(blake2b(f"{request.key()}/{occurrence}".encode(), digest_size=6).digest())
 
 
 def _take_roles(reads: Reads, rows: Sequence[FoundRow]) -> None:
-    """Give each row the role that the source of its answer had, if that took part in a cascade with keys.
+    """Give each row that reuses an answer from an earlier cascade the training role that its source had there.
 
-    A cascade that was abandoned does not count. Its pilot would be the only rows left of it, and be drawn too often.
+    A row's *role* says why the cascade's classifier is trained on it. It is empty for a row that is not trained on,
+    and so may be drawn for the sample that checks the cheap answers.
+
+    Two kinds of cascade do not count. One of an earlier release has no `_cascade_key`, and so drew other rows. Of
+    an abandoned one, only the *pilot* would be left: the few rows on which it first tried both models. Those would
+    then be drawn too often.
     """
     sources = [(row, row.source) for row in rows if row.cascade_key and row.source is not None]
     if not sources:

@@ -2,6 +2,9 @@
 
 An entry's digest covers all endpoints that its model had at the time. So a request is also looked up under the digests
 of each present endpoint alone, and of every set of endpoints that has included one of them.
+
+A name such as ``anthropic:NAME`` can be read with or without its prefix. The *other reading* is the same model on the
+same servers, so its answers always count.
 """
 
 from collections.abc import Mapping
@@ -52,14 +55,16 @@ class Origins:
             return None
         origin = (self._jobs[other.job] if completion is None else completion.origin) or Origin()
         if origin.shared and own.occurrence and not self._scope.serving.cache:
-            return None  # it may be a copy of the answer to the first of the equal rows
+            return None  # without a cache a repeated row needs its own answer, and this may be a copy of the first
         is_other_reading = self.aliases[own.digest].get(other.digest) == self._scope.serving.other_reading
         if is_other_reading or (not origin.endpoint and other.digest == own.digest):
             return other
+        # The answer names no endpoint, so infer it from the fingerprint under which the entry was stored.
         if not origin.endpoint:
             if (sole_endpoint := self._endpoint_by_fingerprint.get(self.aliases[own.digest][other.digest])) is None:
                 return None  # an earlier release did not record which of several endpoints answered
             origin = replace(origin, endpoint=sole_endpoint)
+        # The endpoint must still be the model's. If it is now only for failover, it must have answered as such.
         if self._all_endpoints and origin.endpoint not in (
             self._all_endpoints if origin.failover else self._regular_endpoints
         ):

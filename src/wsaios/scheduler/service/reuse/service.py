@@ -131,6 +131,7 @@ class ReuseService:
             while (part := await self._reads.in_thread(next, parts, None)) is not None:
                 while entries := await self._reads.in_thread(earlier.entries, part):
                     await self._reads.in_thread(number_entries, self._reads.blocking, entries, {})
+                    # The core refuses the entries if a row has left its provider meanwhile. They are then read again.
                     if await post(self._loop, partial(IndexEarlier, entries=entries)):
                         break
             if earlier.done is not None:

@@ -1,4 +1,8 @@
-"""What the scheduler of a command, such as ``workflow run``, asks about the batches and runs of commands."""
+"""What the scheduler of a command, such as ``workflow run``, asks about the batches and runs of commands.
+
+A `workflow` step has a task that waits for the step's *child run*. That run has the same id as the task, so
+`runs.is_unfinished(task.id)` tells whether a task only waits for its child run.
+"""
 
 from collections.abc import Collection
 from typing import Final
@@ -82,9 +86,10 @@ class CommandsView:
         for shard in shards:
             if names.isdisjoint(core.table.commands.above(shard)):
                 continue
-            # The core does not load the tasks that it may not start. A child run has the number of its step's task.
-            children = len(core.runs.unfinished()) if shard.handler == WORKFLOW_HANDLER else 0
-            ready = await self._reads.asked(ReadyAfter(shard.id, _LOWEST_SORT_KEY, 0, children + 1))
+            # Ask the ledger, because the core does not load the tasks that it may not start. Each unfinished run is the
+            # child of at most one task, so reading one task more than that finds any other task.
+            most_children = len(core.runs.unfinished()) if shard.handler == WORKFLOW_HANDLER else 0
+            ready = await self._reads.asked(ReadyAfter(shard.id, _LOWEST_SORT_KEY, 0, most_children + 1))
             if not all(core.runs.is_unfinished(task.id) for task in ready.tasks):
                 return True
         return False
@@ -106,7 +111,11 @@ def _is_busy(core: Core) -> bool:
 
 
 def _is_retried_soon(task: Task, now_us: int) -> bool:
-    """Return whether one of a task's first retries is almost due. A task that polls by failing only waits."""
+    """Return whether one of a task's first retries is almost due.
+
+    A task with more retries may be polling: it fails until something else has happened. That counts as waiting, not as
+    being busy. So does a task whose history is so long that a part has been `spilled` out of its body.
+    """
     if task.state != State.RETRYING or task.due_us is None or task.body.spilled:
         return False
     retries = sum(state == State.RETRYING for state, *_ in task.body.history)

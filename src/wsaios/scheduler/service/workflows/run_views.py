@@ -1,6 +1,7 @@
 """Views of workflow runs and their steps, built from ledger rows.
 
-A step that has begun has a *head* row, whose item is `WHOLE`. A `foreach` step also has one row for each item.
+A step that has begun has a *head* row, whose item is `WHOLE`. A `foreach` step's head has the state `LIST`, and the
+step also has one row for each item.
 """
 
 import heapq

@@ -75,6 +75,7 @@ class ClientToken(NamedTuple):
 
 
 FROM_HERE: Final = ClientToken()
+"""The empty token, for a submission from this process, which is never resent."""
 
 
 class WorkflowService:
@@ -103,6 +104,7 @@ class WorkflowService:
         self._accounts = accounts
         self._specs = specs
         self.find_edited: Callable[[Sequence[str]], list[str]] = lambda _: []
+        """The blocking function behind `edited_files`. The `Scheduler` that has imported the handlers sets it."""
         self._step_reader = StepReader(self._load_tasks)
 
     async def start(
@@ -393,15 +395,16 @@ class WorkflowService:
         async for row in self._step_rows(run_id):
             rows.setdefault(row.number, []).append(row)
         by_number = await self._step_reader.views(run, plan, rows)
+        # Events that arrived before a step waited for them are stored as rows with the step number `EARLY`.
         early = [msgspec.json.decode(row.data or "", type=BufferedEvent) for row in rows.get(EARLY, ())]
-        kept = Counter((buffered.step, "" if buffered.step else buffered.event) for buffered in early)
+        buffered_counts = Counter((buffered.step, "" if buffered.step else buffered.event) for buffered in early)
         views: dict[str, StepView] = {}
         for number in plan.order:
             step = plan.steps[number]
             view = with_wait_start(step, by_number[number], views, run)
             if step.workflow:
                 view = msgspec.structs.replace(view, children=await self._child_runs(rows.get(number, [])))
-            views[step.id] = with_event(step, view, kept)
+            views[step.id] = with_event(step, view, buffered_counts)
         return list(views.values())
 
     async def items(self, run_id: int, step_id: str, first: int, limit: int) -> list[StepItem]:
@@ -466,6 +469,7 @@ class WorkflowService:
     async def _wait_once(self, run_id: int) -> RunView | None:
         """Wait for a run to finish. Return None if its end may have been missed, and the caller must try again."""
         waiters = self._loop.waiters
+        # `Waiters` treats a run like a batch. Register before the read, because the run may finish during it.
         future = waiters.batch(run_id)
         try:
             if not self._loop.rebuilding():
@@ -514,6 +518,7 @@ class WorkflowService:
             answer = await self._reads.asked(ResultsOf(tuple(ids[cursor : cursor + _PAGE])))
             results.update((stored.id, stored.data) for stored in answer.results)
         values: dict[int, Any] = dict.fromkeys(plan.ends)
+        # A step's own row has the item `WHOLE`. For a `foreach` step it has the state `LIST`, and precedes the items.
         for row in rows:
             if row.item != WHOLE:
                 values[row.number][row.item] = msgspec.json.decode(results.get(row.task, b"null"))

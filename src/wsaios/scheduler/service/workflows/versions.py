@@ -50,7 +50,10 @@ class VersionService:
     async def publish(
         self, plan: WorkflowPlan, note: str, who: str, *, routed: bool = True, by_tenant: bool = False
     ) -> int:
-        """Publish a plan, if `routed` as the version for all new runs of its name, and return its version number."""
+        """Publish a plan, if `routed` as the version for all new runs of its name, and return its version number.
+
+        `by_tenant` says that the publisher is a tenant, who may not publish under a name that is reserved.
+        """
         self._check_runnable(plan)
         stored = StoredDefinition(plan.version, plan.name, 0, plan.content)
         posted = self._post(lambda token: Publish(token, stored, note, who, routed, by_tenant), 1, len(plan.content))
