@@ -163,6 +163,7 @@ class Cost:
         self._sizes = sizes
         self._context = context
         growth = growth_factor(scan)
+        # The longest that a collection can become, from a value that is read or from a literal.
         self._length = max(sizes.longest, literals + 1) * growth
         self._nested_length = max(sizes.longest_nested, literals + 1) * growth
         self.steps = 0

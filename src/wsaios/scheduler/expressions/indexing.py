@@ -65,7 +65,7 @@ class Picking:
         """
         values = dict(context)
         for name, lookup in self._lookups.items():
-            # This may be the index of an enclosing expression that uses the same variable name.
+            # If this expression is an index inside another, the context may have that one's variable of the same name.
             values.pop(name, None)
             # Ignore a failure for now: the value may be in a branch that is not evaluated.
             with suppress(ExpressionFailed):
@@ -100,6 +100,7 @@ class Picking:
 
     def _contains(self, node: object, sought: object) -> bool:
         """Return whether `node` contains `sought`, but only for values that Python and the library compare alike."""
+        # 0 and 1 are left to the library, because in Python they also equal False and True.
         exact = isinstance(sought, str) or (type(sought) is int and 1 < abs(sought) <= _MAX_EXACT_INTEGER)
         if not exact or not isinstance(node, list | dict):
             raise ExpressionFailed(self.source, f"the membership test for {sought!r} needs the CEL library")

@@ -400,6 +400,7 @@ class _Scanner:
         if text == ")" and inner_macro != frame.macro:
             macro = self._scan.macros[inner_macro]
             macro.end = self._tokens[self._index].position + 1
+            # A map produces new values, but a filter's result is still a part of the value that it iterates over.
             if macro.kind == "map":
                 self._root = None
             elif macro.kind == "filter" and macro.over is not None:

@@ -33,6 +33,7 @@ def without_abandoned_calls(works: list[Work], queues: ChunkQueues) -> tuple[lis
         for attempt in work.attempts:
             if _is_abandoned(attempt, queues):
                 events.append(Act(None, "cancel", Scope("task", attempt.task), "its caller's connection was lost"))
+                # No engine gets this attempt, so report it as returned to free its slot.
                 events.append(Reported(None, [Returned(attempt.task, attempt.fence)]))
             else:
                 awaited.append(attempt)

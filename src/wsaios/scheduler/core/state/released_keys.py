@@ -42,7 +42,11 @@ class ReleasedKeys:
         self._warned_handlers: set[str] = set()
 
     def add(self, task: Task, reservation: Reservation, cause: Release) -> None:
-        """Record that a task waits without its key, unless its options show that this is no surprise."""
+        """Record that a task waits without its key, unless its user needs no warning.
+
+        That is so if the handler sets `keep_slot` to False or, for a wait for a model, to either value. For other waits
+        it is also so if the task has an order key (`body.turn`), which keeps the tasks in order anyway.
+        """
         shard = reservation.shard
         spec = self._table.executor.handlers.get(shard.handler)
         if spec is None or shard.handler in self._warned_handlers:
@@ -58,6 +62,7 @@ class ReleasedKeys:
     def note_failure(self, task: Task, reservation: Reservation | None) -> None:
         """Record a durable function whose attempt has failed, if its retry will continue after stored steps."""
         durable = task.body.durable
+        # `stored_stage` identifies a stage by how many follow it. Steps stored by an earlier stage do not count.
         has_steps = durable is not None and durable.stored_stage == len(task.body.then)
         if has_steps and task.state == State.RETRYING and reservation is not None and reservation.shard.concurrency_key:
             self.add(task, reservation, Release.BACKOFF)
@@ -82,6 +87,7 @@ class ReleasedKeys:
             for task_id, released in waiting.items()
             if not _still_holds_key(released.reservation) and not (ancestors and encode(task_id) in ancestors)
         ]
+        # If the key has room for all of them too, this task would have started anyway.
         if self._table.executor.slots.key_room(shard.concurrency_key, concurrency_limit) < len(overtaken):
             for reservation, cause in overtaken:
                 self._warn(reservation.shard.handler, cause)

@@ -7,7 +7,10 @@ from wsaios.scheduler.core.state.working_set import WorkingSet
 
 
 class StageCounts:
-    """Keeps the row counts of stage queues, and tells the listener whenever a queue gains room."""
+    """Keeps the row counts of stage queues, and tells the listener whenever a queue gains room.
+
+    Only a batch with several stages has queues, under `THEN` in its metadata. Its first stage has none.
+    """
 
     def __init__(self, working_set: WorkingSet, listener: TableListener) -> None:
         self._listener = listener

@@ -1,4 +1,7 @@
-"""The data that the core holds in memory, and the commit under construction."""
+"""The data that the core holds in memory, and the commit under construction.
+
+A batch is *sealed* once all its rows are stored. Until then they are *staged*, and nothing sees or starts them.
+"""
 
 from collections import Counter, deque
 from collections.abc import Iterable
@@ -46,6 +49,7 @@ class WorkingSet:
     it.
 
     Attributes:
+        active: Which optional features of the core have work.
         visited: Batches loaded for the current step. Finished ones leave memory when the step ends.
         callbacks_due: Finished tasks, batches and runs whose callback has not been submitted yet.
         step_outages: By run, how its model steps wait out short outages, if any do.
@@ -217,6 +221,8 @@ class WorkingSet:
             commit.questions.extend(query for query, _ in queries)
             self.evicted.append(set())
             self.effects.again = True
+            # Only the answer to a window's refill (`ReadyAfter`) can be corrected for what changes meanwhile. For all
+            # others, no step may run until the ledger has answered.
             self.effects.alone = bool(commit.purged) or any(type(query) is not ReadyAfter for query, _ in queries)
         return self.effects, queries
 
@@ -290,6 +296,7 @@ class WorkingSet:
                 history.append((_READY, batch.sealed_us, task.fence, SEALED))
 
     def _is_staged(self, task: Task) -> bool:
+        """Return whether a task is a row of a batch that is not sealed: it is still being uploaded, or was aborted."""
         batch = self.batches.get(self.shards[task.shard].batch)
         return batch is not None and batch.state != _SEALED
 

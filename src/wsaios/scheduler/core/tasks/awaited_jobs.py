@@ -47,6 +47,7 @@ class AwaitedJobs:
         """Return the tokens of the jobs of the tenant's other batches whose results have not been collected."""
         jobs = self._provider_rows.jobs.values()
         others = (job for job in jobs if job.tenant == batch.tenant and job.batch != batch.id)
+        # `settled` counts the rows whose outcomes are committed.
         return frozenset(job.token for job in others if job.settled < job.rows)
 
     def is_waking(self, batch: int) -> bool:
@@ -81,6 +82,7 @@ class AwaitedJobs:
             if batch is None or not batch.meta.get(AWAITED_JOBS):
                 self.batches.discard(batch_id)
                 continue
+            # A batch stops waiting if it must hurry to finish in time, or if its remaining rows are being failed.
             gives_up = self._provider_rows.is_late(batch_id) or batch_id in self._stops.failing
             still_awaited = frozenset() if gives_up else self.open_jobs(batch)
             if ended_jobs := set(batch.meta[AWAITED_JOBS]) - still_awaited:
@@ -89,7 +91,11 @@ class AwaitedJobs:
                 self._wake(batch, ended_jobs, row_ids, QueryResult())
 
     def _may_wait(self, batch: Batch, definition: BatchDefinition, job: Job) -> bool:
-        """Return whether the rows of a batch may wait for the job of another batch."""
+        """Return whether the rows of a batch may wait for the job of another batch.
+
+        They do only if their batch uses a provider's batch API itself, or if both batches write the same output file,
+        which a command stores as ``out`` in the metadata.
+        """
         output_file = batch.meta.get("out")
         other = self._table.batches.get(job.batch)
         # The job of a batch that was cancelled is being cancelled too, so it ends soon.
@@ -103,7 +109,8 @@ class AwaitedJobs:
         if PAYS_AGAIN not in batch.meta:
             batch.meta[PAYS_AGAIN] = encode(job.batch, "batch")
             self._table.touch_batch(batch)
-            if "key" not in batch.meta:  # otherwise `batch run` or `map` tells its user
+            # A batch of `batch run` or `map` has a key, and those show the note themselves.
+            if "key" not in batch.meta:
                 self._table.warn(pays_again_note(batch.meta[PAYS_AGAIN]), batch=encode(batch.id, "batch"))
 
     def _watch(self, batch: Batch) -> None:

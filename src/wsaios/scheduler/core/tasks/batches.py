@@ -66,6 +66,7 @@ class Batches:
         self._table.id_high = max(self._table.id_high, batch.id)
         self._table.batches[batch.id] = batch
         self._table.touch_batch(batch)
+        # A command has submitted this batch, and `Commands` keeps track of such work.
         if batch.meta.pop(OF_COMMAND, False):
             self._table.commands.record(encode(batch.id, "batch"))
         if LINEAGE in batch.meta:
@@ -125,6 +126,7 @@ class Batches:
             batch.ranges[-1] = (first, used)
         batch.state = BatchState.SEALED
         batch.sealed_us = table.now_us
+        # Staged rows were never in memory, so the timers do not have them. Make the timers load their tasks again.
         if batch.id in self._with_timers:
             self._with_timers.discard(batch.id)
             for timer in (table.executor.due, table.executor.expiring):
@@ -160,6 +162,7 @@ class Batches:
             self._check_submitter_may_define(event, batch)
         definition = definition_of(meta)
         kept_caps = operator_caps(meta) if event.restricted else {}
+        # All changeable options return to their defaults, except an operator's caps.
         if event.anew:
             definition = replace(fixed_part(definition), **kept_caps)
         options = event.options | kept_caps
@@ -168,6 +171,7 @@ class Batches:
         if event.lineage is not None:
             put_lineage(meta, event.lineage)
             table.lineages.note_child(event.lineage)
+        # Record which caps an operator has set, so that a submitter's later changes keep them.
         if not event.restricted:
             earlier_caps = meta.pop(OPERATOR_CAPS, ())
             if names := [name for name in CAPS if name in event.options or (name in earlier_caps and not event.anew)]:
@@ -176,7 +180,7 @@ class Batches:
     def _check_submitter_may_define(self, event: DefineBatch, batch: Batch) -> None:
         """Raise `NotPossible` if an operator has paused the batch, or has set a higher cap than the submitter asks."""
         meta = batch.meta
-        # Earlier releases did not mark a pause.
+        # Earlier releases did not set `OPERATOR_PAUSE`. There, a pause without a stop is an operator's.
         if OPERATOR_PAUSE in meta or (f"batch:{batch.id}" in self._table.paused and STOP not in meta):
             raise NotPossible("run", encode(batch.id, "batch"), "paused", "ask an operator to resume it")
         if STOP not in meta:

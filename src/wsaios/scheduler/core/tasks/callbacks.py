@@ -25,6 +25,7 @@ class Callbacks:
             tenant = table.shards[ended.outcome.shard].tenant if isinstance(ended, Closed) else ended.tenant
             new = call_back(ended, tenant, table.now_us)
             self._admission.submit(Submit(None, [new]))
+            # Without a signing secret there is no such handler. A core without lanes runs nothing, and need not warn.
             if CALLBACK_HANDLER not in table.executor.handlers and table.executor.lanes and not self._warned:
                 self._warned = True
                 reason = "this scheduler has no secret for signing them"

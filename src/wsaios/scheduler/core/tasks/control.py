@@ -379,7 +379,7 @@ class TaskControl:
             self._note_replay(outcome, event.spared_from, was_cancelled=outcome.state == State.CANCELLED)
 
     def _note_replay(self, outcome: Outcome, spared_from: str, *, was_cancelled: bool = False) -> None:
-        """Update the marks of a replayed task and of the spared work below it."""
+        """Update the marks (`Lineage.spared_from`) of a replayed task and of the spared work that it has started."""
         if (task := self._table.tasks.get(outcome.id)) is not None:
             self._table.lineages.note_replay(task, spared_from, was_cancelled=was_cancelled)
 
@@ -417,7 +417,7 @@ class TaskControl:
         value = (event.reason or "paused") if event.verb == "pause" else None
         table.commit.facts.append(("pause", key, value))
         if event.verb == "resume":
-            # A list, so that both keys are removed.
+            # With a list, `any` cannot stop after the first `pop`, so both keys are removed.
             if batch is not None and any([batch.meta.pop(STOP, None), batch.meta.pop(OPERATOR_PAUSE, None)]):
                 table.touch_batch(batch)
             for window in list(table.executor.windows.values()):
@@ -448,14 +448,17 @@ class TaskControl:
     def _note_batch_sweep(self, event: Act, batch: Batch) -> None:
         """Extend the cancel or replay of a batch to the work that it has started, and to its rows in the intake."""
         table = self._table
+        # `spared_from` is set if spared work asks for the replay. Such a replay lets no spared work call models again.
         if event.verb == "replay" and not event.spared_from:
             table.lineages.note_batch_replay(batch)
         if event.verb == "cancel" and STARTED_WORK in batch.meta:
             table.lineages.cancelled[encode(batch.id, "batch")] = batch.created_us
+            # A request with a token comes from a caller, and not from the core, as when a trigger replaces its work.
             if event.token is not None:
                 table.lineages.replaced.withdraw(encode(batch.id, "batch"))
         if event.verb == "cancel" and of_ledger(batch.id) and not is_finished(batch):
-            # Some of its rows may still be in the intake. They are cancelled when they are admitted.
+            # Its id shows that a client wrote it to the intake, where some of its rows may still be. They are cancelled
+            # when they are admitted.
             reason = table.cancelled_batches[batch.id] = event.reason or "cancelled"
             table.commit.facts.append((CALLED_OFF, str(batch.id), reason))
         elif table.cancelled_batches.pop(batch.id, None) is not None:
@@ -464,8 +467,8 @@ class TaskControl:
     def _overrule(self, verb: str, scope: Scope) -> None:
         """Let a new cancel override the replays in progress, or a new replay the cancels.
 
-        Such a sweep ends if `scope` is everything, or equals its own. If the two may overlap in part, the sweep skips
-        `scope` from now on.
+        The overridden sweep ends if the new `scope` is everything, or is the same as its own. If the scopes are of
+        different kinds, such as a lane and a batch, they may overlap in part, and it skips `scope` from now on.
         """
         if verb == "replay" and scope.kind != "batch":
             # Such a replay does not restore cancelled tasks, so it does not conflict with a cancel.
@@ -562,6 +565,7 @@ def may_replay(outcome: Outcome) -> bool:
 
 
 def _parent_of(outcome: Outcome) -> int:
+    """Return the id of the durable function of which this task is a step, or 0."""
     return 0 if outcome.body.durable is None else outcome.body.durable.parent
 
 

@@ -32,7 +32,10 @@ class KeptAnswer(msgspec.Struct, frozen=True):
 
 
 class KeptAnswers:
-    """Stores the answers, and gives them to ready rows that have `Flag.LEFT_AT_PROVIDER`."""
+    """Stores the answers, and gives them to ready rows that have `Flag.LEFT_AT_PROVIDER`.
+
+    A row gets that flag when its attempt is cancelled in a *job*, which is one batch at a provider's batch API.
+    """
 
     def __init__(self, table: TaskTable, reports: Reports) -> None:
         self._table = table

@@ -48,6 +48,8 @@ _NO_LIMIT: Final = Stop("provider_batch", f"{NEEDS_ANSWER_LIMIT}; set the parame
 class ProviderJobs:
     """Handles the requests of the provider lane, which sends rows to providers' batch APIs and collects the results.
 
+    A job's `token` identifies it. A row *is live* while the attempt that was sent is still its task's current one.
+
     Attributes:
         adopts: Whether an earlier core left open jobs, or rows at a provider, which this core must continue to track.
     """
@@ -115,6 +117,7 @@ class ProviderJobs:
         is_first_model = job.handler == batch.handler and CASCADE not in batch.meta
         if caps_left and is_first_model and any(rows[index].output_tokens is None for index in live):
             cycle.stops.stop(batch, _NO_LIMIT)
+        # `explain` returns a reason if the work that started this batch has reached its cap.
         if (
             spec is None
             or not cycle.may_send(job.batch, job.tenant, job.handler)
@@ -174,8 +177,8 @@ class ProviderJobs:
         for count, row in enumerate(rows):
             trusted = measured.covers(rows_at_provider + count)
             input_tokens, output_tokens = measured.margin(row, trusted=trusted) if caps_left else (0, 0)
-            # Upper bounds are far too high, so they may take only half of a cap, which is why they count twice. The
-            # rest is for the tenant's other work.
+            # Upper bounds are far too high, so they count twice and can take only half of a cap. The rest is for the
+            # tenant's other work. While no row is at the provider, the first is exempt, so that it can be measured.
             uses_upper_bound = (input_tokens or output_tokens) and not trusted and (rows_at_provider or count)
             needed = total + total + already_reserved if uses_upper_bound else total
             if any(cap.reached(needed) for cap in caps_left):
@@ -200,7 +203,9 @@ class ProviderJobs:
             self._provider_rows.jobs[job.token] = job
         commit.facts.append((pb.JOBS, job.token, None if update.close else msgspec.to_builtins(job)))
         commit.records += update.records
+        # A job without an id was never confirmed by the provider, so it is not listed once it is closed.
         self._update_shown_jobs(job, hide=update.close and not job.id)
+        # Only rows that have reserved a margin need measuring, so that later jobs can reserve less.
         if job.margin_tokens and update.reports and (batch := self._table.batches.get(job.batch)) is not None:
             measure(batch, job, update.reports)
             self._table.touch_batch(batch)
@@ -238,6 +243,7 @@ class ProviderJobs:
         table = self._table
         batch = self._table.batches.get(action.batch)
         tokens = {job.token for job in self._provider_rows.jobs.values() if job.batch == action.batch}
+        # Other batches may be waiting for the answers in this batch's jobs, which will not arrive.
         if action.cannot_collect:
             for other in list(table.batches.values()):
                 if not tokens.isdisjoint(other.meta.get(AWAITED_JOBS, ())):

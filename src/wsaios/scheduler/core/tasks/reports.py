@@ -100,7 +100,9 @@ class Reports:
     `sizes` holds the micro-batch sizes of attempts whose reservations a previous core freed in a commit that failed.
 
     A task's `body.cap` is the largest micro-batch that it may join, or 0 for any. It is halved to find a row that
-    fails.
+    fails. `Flag.ONCE` marks an attempt that must not be repeated.
+
+    A report is `freed` if its call has returned. Otherwise the call keeps its slot, as a thread does after a timeout.
     """
 
     def __init__(self, table: TaskTable, rng: Rng, cycle: DispatchCycle, reuse: Reuse, cascades: CascadeHooks) -> None:
@@ -148,6 +150,7 @@ class Reports:
         self._provider_failures.record_success(task)
         if report.origin is not None:
             table.note_answer(task, report.origin)
+        # The row has an entry in the index of answers, which now gets its answer.
         if task.looked_up:
             self._reuse.answered(task, report)
         if task.body.cascade is not None and self._cascades.succeeded(task, report.result):
@@ -203,7 +206,8 @@ class Reports:
         refs = thread.refs
         if slots.reservation(refs[0]) is None:
             shard = Shard(0, work.lane, work.attempts[0].tenant, work.handler, 0, work.key)
-            # It counts towards its key, whose limit is that of the tasks which wait for it.
+            # The thread counts towards its concurrency key. It sets no limit itself, so the limits of the other tasks
+            # with that key apply.
             options = replace(effective(None, None), concurrency_limit=MANY, resources=work.resources)
             slots.take(work.lane, shard, refs, options, now_us)
         slots.set_overdue(refs[0])
@@ -236,7 +240,8 @@ class Reports:
         _name_worker(task, report.worker)
         if not report.freed:
             self._table.lineages.note_outliving(task)
-        # The leader survived this attempt, so reset the task's crash count.
+        # A suspect was running during several crashes of the leader, and so ran in quarantine. The leader survived
+        # this attempt, so reset the crash counts.
         was_suspect = task.body.deaths >= SUSPECT_DEATHS
         task.body.deaths = 0
         task.body.worker_deaths = 0
@@ -350,6 +355,7 @@ class Reports:
         body = task.body
         body.cap, how = (half(size), "in halves") if body.cap else (size, "at full size")
         body.attempts -= 1
+        # These retries use up no attempts, so the backoff grows with the fence, which each dispatch increments.
         wait_s = backoff_s(options, min(task.fence - 1, _MAX_DOUBLINGS), self._jitter)
         self._retry(task, wait_s, f"its micro-batch of {size} failed; retrying {how}: {failure}")
 
@@ -467,6 +473,7 @@ class Reports:
         self._requeue(task, f"{NOT_PLACED}: {reason}" if report.lacks_resources else GIVEN_BACK)
         body = task.body
         run_ends = (end for (state, _, _, _), end in pairwise(body.history) if state == _RUNNING)
+        # If older entries were moved out of the history (`spilled`), one of them may show that it has run.
         if not body.spilled and all(map(_is_return, run_ends)):
             body.flags &= ~Flag.STARTED
             executor.expiring.add(task)
@@ -492,6 +499,7 @@ class Reports:
     def _store_log(self, report: ProgressReport, log: AttemptLog) -> None:
         """Store an attempt's log lines. Those of an obsolete attempt are kept too, since they show how far it got."""
         task = self._table.tasks.get(report.task)
+        # Nothing is stored for a gateway request, or for an attempt that is too old for its log to be kept.
         if task is None or not (task.body.flags & Flag.TRANSIENT or task.fence - report.fence >= KEPT_ATTEMPTS):
             self._table.commit.records.extend(storing(report.task, report.fence, log))
 

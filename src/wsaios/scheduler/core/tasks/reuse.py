@@ -55,6 +55,9 @@ class Reuse:
     resumed, since other batches may have the row's answer by then.
 
     A batch has one look-up at a time, so that identical rows are numbered in order, and each gets its own answer.
+
+    A handler's `fingerprints` identify its model and servers, and a handler without any is not looked up. A *job* is
+    one batch at a provider's batch API.
     """
 
     def __init__(self, table: TaskTable, cycle: DispatchCycle, cascades: CascadeHooks) -> None:
@@ -159,7 +162,10 @@ class Reuse:
             self._wake(shard_id)
 
     def index_earlier(self, event: IndexEarlier) -> None:
-        """Store the entries of an earlier release's rows, unless one has left its provider since it was read."""
+        """Store index entries for rows of an earlier release, and reply whether they were stored.
+
+        They are not if an entry names a job that its row has left since the entry was built.
+        """
         tasks = (self._table.tasks.get(entry.task) for entry in event.entries if entry.job)
         is_current = all(task is not None and at_provider(task) for task in tasks)
         if is_current:
@@ -206,7 +212,8 @@ class Reuse:
             self._table.touch_batch(batch)
 
     def _needs_look_up(self, batch: Batch, task: Task) -> bool:
-        # A row that was taken out of a provider's batch keeps its entry, until its own answer has been looked for.
+        # A row that was cancelled or paused in a job may have its own answer there. It keeps its entry until
+        # `KeptAnswers` has looked for that. `SHOWN` is in the metadata of a batch that has had jobs.
         return task.looked_up != self._round and not (task.body.flags & Flag.LEFT_AT_PROVIDER and SHOWN in batch.meta)
 
     def _request_look_up(self, window: ShardWindow, batch: Batch, spec: HandlerSpec) -> None:
@@ -256,6 +263,7 @@ class Reuse:
         task.body.flags &= ~Flag.AWAITS_JOB
         if row.entry is not None:
             self._table.commit.entries.append(row.entry)
+        # `source` is another batch's entry with the answer. Without one, `job` may name a job with the same request.
         if row.source is None:
             if not (row.job and self.awaited.holds(batch, look_up.definition, task, row.job)):
                 task.looked_up = self._round
@@ -277,11 +285,13 @@ class Reuse:
         is_result = _gives_result(task)
         cascade = body.cascade
         entry.token_limit = source.token_limit
+        # What becomes the row's result is stored with the row, and not again in its entry.
         entry.data = b"" if is_result else row.result
         entry.completion = replace(completion, thinking="" if is_result else row.thinking)
         self._note_model(batch, shard.handler)
         input_tokens = completion.tokens - completion.output_tokens if completion.output_tokens else 0
         self._note_prompt(batch, task, completion.origin or _NO_ORIGIN, input_tokens)
+        # An earlier row of this batch has made the same request.
         if entry.occurrence:
             self._note_cached(batch, completion.origin)
         if completion.origin is not None:

@@ -65,9 +65,12 @@ class Spending:
             if is_capped(task.body):
                 self._caps.account_chain.book.charge_own(task, spend)
         elif reservation is not None and report.freed:
-            # Its task was cancelled or paused, but the call was paid for.
+            # Its task was cancelled or paused, but the call was paid for. A `freed` report says that the call has
+            # returned. Applying it removes the reservation, so this too is counted only once.
             shard = reservation.shard
+            # `truncated` counts the results that were cut off, and this answer does not become a result.
             spend = msgspec.structs.replace(self._priced(shard.handler, report, spend), truncated=0)
+            # The task may be gone, so the lineage of a call that outlives its attempt is kept separately.
             lineage = table.lineages.outliving.get((report.task, report.fence), NO_LINEAGE)
         else:
             return
@@ -79,12 +82,16 @@ class Spending:
         self._add_to_totals(shard, lineage, reservation, report, spend)
 
     def record_obsolete(self, shard: Shard, lineage: Lineage, report: Ended, spend: Spend) -> Spend:
-        """Record the usage of a row at a provider's batch API whose task was cancelled or paused. Return it, priced."""
+        """Record the usage of a row at a provider's batch API whose task was cancelled or paused. Return it, priced.
+
+        As in `record`, the totals do not count its answer as a truncated result.
+        """
         spend = self._priced(shard.handler, report, spend)
         self._add_to_totals(shard, lineage, None, report, msgspec.structs.replace(spend, truncated=0))
         return spend
 
     def _has_lineage(self, task: Task, shard: Shard) -> bool:
+        """Return whether other work has started this task or its batch."""
         if shard.batch:
             return LINEAGE in self._table.batches[shard.batch].meta
         return task.body.lineage is not None or task.body.step is not None
@@ -92,15 +99,19 @@ class Spending:
     def _add_to_totals(
         self, shard: Shard, lineage: Lineage, reservation: Reservation | None, report: Ended, spend: Spend
     ) -> None:
-        """Add usage to the totals of its tenant and its batch, to their caps, and to the accounts of the work above."""
+        """Add usage to the totals and caps of its tenant and its batch, and to the accounts of its ancestors.
+
+        The ancestors, `lineage.above`, are the work that started the task, the work that started that, and so on.
+        """
         day = self._table.now_us // DAY_US
         self._add_to_subtotal((shard.tenant, day, shard.handler, None), spend)
         self._add_to_subtotal((shard.tenant, day, shard.handler, shard.batch), spend)
-        # Estimated usage of a failed attempt is not that of a whole answer, so it does not change the average row.
+        # A cap predicts the usage of the next row from an average of `whole` answers. The estimated usage of a failed
+        # attempt is charged, but would distort that average.
         whole = not spend.estimated or report.verdict == Verdict.SUCCEEDED
         self._charge_caps_and_limits(shard, reservation, spend, whole=whole)
         if lineage.above:
-            # The subtotals above already count a row for its own batch.
+            # A row's own batch is among its ancestors, but has been charged already.
             own_batch = encode(shard.batch, "batch") if shard.batch else ""
             names = [name for name in lineage.charged if name != own_batch]
             self._caps.account_chain.book.charge(names, spend)
@@ -153,6 +164,7 @@ class Spending:
         """
         is_model = shard.handler.startswith(MODEL)
         lacks_token_counts = is_model and spend.calls > 0 and not spend.tokens
+        # `reservation.spent` is what the call has really used, in millionths of each unit.
         if is_model and not lacks_token_counts and reservation is not None:
             # The rows of a micro-batch share its requests, so take the maximum and not the sum. The number is 0 if all
             # answers were cached, and above 1 if a request was repeated.

@@ -61,6 +61,7 @@ class Stages:
         """
         window = self._table.executor.windows[shard.id]
         oldest = window.head() or newest
+        # No other row is ready. Older ones may still be waiting for a retry.
         if oldest is newest and len(window) <= 1:
             retrying = [*self._table.executor.due.of_shard(shard.id)]
             if not retrying and queue.taken <= queue.buffer + 1:

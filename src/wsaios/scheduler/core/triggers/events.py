@@ -65,6 +65,8 @@ class Events:
 
     A leader that cannot fire triggers (`fires=False`) stores its events for the next one. Such an event is `heard` if
     the listeners have already received it.
+
+    A trigger's `spec.owner` is the tenant that declared it over the network, and is empty for an operator's trigger.
     """
 
     def __init__(
@@ -199,6 +201,7 @@ class Events:
         tenant = event.tenant or DEFAULT_TENANT
         cost_limit = self._registry.spent + MAX_FILTER_STEPS
         for trigger in self._registry.on_event(event.name):
+            # A stored event may be older than the trigger.
             if trigger.status.since_us > event.at_us or (trigger.spec.owner or DEFAULT_TENANT) != tenant:
                 continue
             if may_refuse and trigger.spec.owner and self._registry.spent > cost_limit:

@@ -50,6 +50,7 @@ class Firing:
         self._effects: object = None
         self._tasks_seen = self._runs_seen = 0
         self._last_position = 0
+        # What each tenant's firings have cost in this core step, and the names of the triggers whose firings wait.
         self._cost_by_tenant: Counter[str] = Counter()
         self._postponed: dict[str, None] = {}
         self._tasks_needed: dict[str, int] = {}
@@ -71,6 +72,7 @@ class Firing:
                 self._registry.touch(trigger)
             if status.live:
                 self._track(trigger)
+            # `leaving` has the tasks that a newer firing has replaced, and whose cancellation has not been committed.
             for task_id in status.leaving:
                 self._tasks[task_id] = name
                 self._table.lineages.replaced.add(encode(task_id))
@@ -100,6 +102,7 @@ class Firing:
         elif overlap == "skip" and (status.live or trigger.waiting):
             self._skips.skipped(trigger)
         elif (
+            # The last condition starts the firing, if none of the others makes it wait.
             trigger.waiting
             or (overlap == "queue" and status.live)
             or not self._launcher.ready(trigger.compiled.ready)

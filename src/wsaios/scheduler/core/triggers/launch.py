@@ -113,6 +113,7 @@ class Launcher:
             with_input = run_of(target, occurrence, trigger_name, compiled.plan, budget)
             self._charge_tenant(budget, with_input.tenant, 0, len(with_input.input), runs=1)
             new = with_input
+            # Nobody watches a trigger's run, so its model steps wait out short outages instead of failing.
             new.unattended = bool(compiled.outage_steps)
             run_id = self.runs.begin(check_run(new), f"trigger {occurrence.key}", compiled)
             fault = ""
@@ -129,6 +130,7 @@ class Launcher:
                 if self._table.quotas is not None:
                     self._table.quotas.take(tenant, tasks, size_bytes, runs)
             except QuotaExceeded as error:
+                # `most` is the limit on waiting tasks. Work within it fits later, and larger work never does.
                 if error.quota == "waiting" and 0 < tasks <= error.most:
                     raise NoRoom(tasks) from error
                 raise

@@ -34,6 +34,8 @@ class RegisteredTrigger:
     """A trigger in memory.
 
     Attributes:
+        spec: Its declaration.
+        status: Its stored progress. All scheduled times up to `status.through_us` have been handled.
         due_us: Its next scheduled firing time.
         compiled: Its compiled form, or None if it cannot fire in this scheduler.
         fault: Why it cannot fire.

@@ -36,7 +36,10 @@ class Skips:
         self._check(trigger, queued=False)
 
     def queued(self, trigger: RegisteredTrigger) -> None:
-        """Warn if a schedule's firing was queued behind work that needs attention. Events often arrive in bursts."""
+        """Warn if a cron firing was queued behind work that needs attention.
+
+        Other triggers get no warning, because a queue is normal when events arrive in bursts.
+        """
         if trigger.spec.overlap == "queue" and isinstance(trigger.spec.when, OnCron):
             self._check(trigger, queued=True)
 
@@ -65,7 +68,8 @@ class Skips:
     def finished(self, status: TriggerState) -> None:
         """Learn how long a trigger's work usually takes.
 
-        The time of overdue work is capped, because it would otherwise hide the next case.
+        Overdue work counts only up to the time at which it became overdue. Otherwise one very slow firing would raise
+        the usual time so far that the next slow one caused no warning.
         """
         elapsed_us = self._elapsed_us(status)
         was_paused = status.skipping is not None and status.skipping.cause == "paused"

@@ -62,7 +62,7 @@ class TriggerManager:
         launcher = Launcher(table, admission, batches, runs, self._plans)
         self._firing = Firing(table, self._registry, launcher, control)
         self.events = Events(table, self._registry, self._firing, listeners, fires=self._can_fire)
-        # A heap of (time, trigger name). See `_timer_is_current`.
+        # A heap of (time, trigger name). An entry is stale, and is skipped, once its trigger has another `due_us`.
         self._timers: list[tuple[int, str]] = []
         # The state as the triggers last saw it. None while no trigger fires on changes.
         self._last_state: Tree | None = None
@@ -314,4 +314,5 @@ class TriggerManager:
 
 
 def _belongs_to_tenant(spec: TriggerSpec) -> bool:
+    """Return whether a tenant has declared this trigger, under a name with that tenant's prefix."""
     return bool(spec.owner) and spec.name.startswith(f"{spec.owner}:")

@@ -38,6 +38,7 @@ class RunEventListener:
 
     def admit(self, event: EmittedEvent) -> None:
         """Raise `InvalidInput` or `QuotaExceeded` if the event must be refused."""
+        # None, for an abandoned search, must reach `admit` too, which then refuses the event.
         if self._recipients != []:
             self._waits.admit(self._recipients, msgspec.json.encode(event.data).decode(), event.tenant)
 

@@ -57,6 +57,8 @@ class EventWaits:
 
     A *signal* is an event that a client sends directly to one run, or to all runs. The methods that return a `Search`
     or another generator are run by the `EventMatcher`, a part in each core step.
+
+    A buffered event is stored as a step row whose step number is the special value `EARLY`.
     """
 
     def __init__(
@@ -98,6 +100,7 @@ class EventWaits:
 
     def check_buffer(self, live_run: LiveRun, step_index: int) -> None:
         """Deliver to a waiting step the first buffered event that its filter accepts."""
+        # A signal that is still being matched for this run may yet be buffered.
         if live_run.buffered_events or self.matcher.busy(live_run.run.id):
             self.matcher.add(live_run.run.id, self._check_buffer(live_run, step_index))
 
@@ -120,6 +123,7 @@ class EventWaits:
 
     def next_us(self) -> int | None:
         """Return when the next wait times out, or None."""
+        # Entries of waits that have ended stay in the heap. Rebuild it when they are the majority.
         if len(self._timers) > 2 * len(self._timeouts_us) + _MAX_TIMEOUTS_PER_STEP:
             self._timers = sorted((until_us, *ref) for ref, until_us in self._timeouts_us.items())
         while self._timers and not self._timer_is_current(*self._timers[0]):
@@ -166,7 +170,10 @@ class EventWaits:
             self._queue_for_all_runs(self._signal(event, now_us), now_us)
 
     def _signal(self, event: Signal, arrived_us: int) -> Search:
-        """Return the search that delivers a signal, unless it is a resend, and replies with its recipients' number."""
+        """Return the search that delivers a signal and replies with the number of recipients.
+
+        A resend (`again`) of a signal that was delivered only gets the same reply.
+        """
         if event.again:
             # Check for a duplicate only now, because the original may have been queued ahead of this one.
             answer = yield IdempotencyOf(((SIGNALLED, event.client_token),), self._table.now_us)

@@ -105,7 +105,8 @@ class CompiledWorkflow:
     def required_stdouts(self) -> frozenset[str]:
         """The ids of the commands whose output must never be cut, because the run would then fail.
 
-        That is so if another command reads it for each element, and the definition never looks at `truncated`.
+        That is so if a `foreach` command, whose failure fails the run, reads the output with the index of each of its
+        items, and the definition never looks at `truncated`.
         """
         if b"truncated" in self.plan.content:
             return frozenset()
@@ -114,7 +115,7 @@ class CompiledWorkflow:
 
     @cached_property
     def outage_steps(self) -> frozenset[int]:
-        """The numbers of the steps that wait out short outages in an unattended run."""
+        """The numbers of the steps that wait out short outages in an unattended run, such as one of a trigger."""
         return frozenset(step_index for step_index, step in enumerate(self.plan.steps) if waits_out_short_outages(step))
 
     def steps_waiting_for(self, event: str) -> list[int]:
@@ -210,8 +211,8 @@ class LiveRun:
         events: The events delivered to waiting steps.
         buffered_events: The events that arrived before any step waited for them.
         earlier_children: By `child_key`, the child runs that did not succeed before a retry, newest first.
-        children_started: A hash of the name and input of each child run that a command's run has started.
-        warned: Each step, or the output, with a command about whose cut output it has warned.
+        children_started: A hash of the name and input of each child run. Kept only if a command started this run.
+        warned: The warnings given about cut output, as pairs: the step or output that reads it, and the command step.
         warned_of_null: The steps that have warned of a null in their text.
         sizes: The size of each step's results, in bytes.
         heights: The longest path from each step to the end, in µs. Computed when the first task is created.

@@ -79,7 +79,7 @@ def cut_outputs(live_run: LiveRun, context: dict[str, Any]) -> None:
                 whole = _WholeOutput(result["stdout"], len(msgspec.json.encode(result)) > FUNCTION_BYTES)
                 del result[WHOLE_STDOUT]
             encoded = result["stdout"].encode()
-            # Otherwise only the standard error was cut.
+            # If the standard output is shorter than that, only the standard error was cut.
             if len(encoded) >= KEPT_BYTES:
                 context.setdefault(LONG_OUTPUTS, {}).setdefault(name, {})[item] = whole
                 if whole is not None:
@@ -129,7 +129,8 @@ class LongOutputs:
             # The expressions that read this command's result, apart from those that get its whole output.
             sources = Counter(sources_reading(command, prepared.expressions, step.foreach)) - direct
             if prepared.batch is None and "stdout" not in step.foreach:
-                # What matters is how the elements are used. In a batch, their fields are also columns.
+                # Iterating over the results reads no output by itself. In a batch it may, because each element's fields
+                # become columns.
                 sources -= Counter([step.foreach])
             if any(map(includes_stdout, sources)):
                 self._warn(live_run, step.id, command)

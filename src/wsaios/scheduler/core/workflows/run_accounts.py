@@ -75,8 +75,9 @@ class RunAccounts:
         self.store(run)
 
     def note_retry(self, run: int) -> None:
-        """Clear the mark of a spared run that is retried, and of the spared work below it, so that they may call
-        models.
+        """Let a retried run, and the spared work that it has started, call models again.
+
+        Spared work may not while it has the mark `Lineage.spared_from`, so this has the marks cleared.
         """
         terms = self.by_run.get(run)
         if terms is not None and (terms.started_work or terms.lineage.spared_from):
@@ -117,8 +118,9 @@ class RunAccounts:
         self._table.reply(event.token)
 
     def lineage_of_steps(self, run: int) -> Lineage | None:
-        """Return the lineage of a run's tasks. Return None if it would name only the run, which their `step` does
-        anyway.
+        """Return the lineage of a run's tasks.
+
+        Return None if it would name only the run, because each task's `body.step` already does.
         """
         terms = self.by_run.get(run)
         if terms is None or not (terms.takes_cap or terms.lineage.above):
@@ -134,18 +136,19 @@ class RunAccounts:
                 continue
             name = encode(batch.id, "batch")
             above = lineage_in(batch.meta).above
+            # The batch of a step has a run as its parent, the last of its ancestors. All runs among them wait for it.
             if above and kind_of(above[-1]) == "run" and not is_over(batch):
                 runs = (decode(account, "run") for account in above if kind_of(account) == "run")
                 reasons.update(dict.fromkeys(runs, (name, f"{name} has stopped: {stop}")))
         return reasons
 
     def waits_for_batch(self, run: int) -> bool:
-        """Return whether a stopped run waits for the batch of a step, and not for the cap of work above it."""
+        """Return whether a stopped run waits for the batch of a step, and not for a cap of its own or an ancestor's."""
         account = self.stopped[run]
         return kind_of(account) == "batch" and account not in self.by_run[run].lineage.above
 
     def note_started_work(self, run: int, *, loaded: bool = True) -> None:
-        """Note that a step has started other work. Unless the run is `loaded`, that is only stored once it is."""
+        """Note that a step has started other work. If the run is not `loaded` yet, `load` stores this later."""
         terms = self.by_run.setdefault(run, Terms())
         if not terms.started_work:
             terms.started_work = True

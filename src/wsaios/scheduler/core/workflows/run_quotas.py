@@ -57,6 +57,7 @@ class RunQuotas:
             try:
                 quotas.take(run.tenant, tasks, size_bytes)
             except QuotaExceeded as error:
+                # `most` is the limit on waiting tasks. A step within it fits later, and a larger one never does.
                 if error.quota == "waiting" and tasks <= max(1, error.most):
                     raise NoRoom from error
                 raise

@@ -59,7 +59,12 @@ _EVENT_RECEIVED: Final = int(StepState.EVENT_RECEIVED)
 
 
 class Runs:
-    """Manages all unfinished workflow runs. After a crash, their counters are rebuilt from the ledger."""
+    """Manages all unfinished workflow runs. After a crash, their counters are rebuilt from the ledger.
+
+    A run's progress is stored in *step rows*, one for each step and `foreach` item that has begun. Rows with the step
+    number `EARLY` hold events that arrived before a step waited for them; see `recovery`. A run is *stopping* while it
+    is failing or being cancelled. The verb ``replay`` retries a run.
+    """
 
     def __init__(
         self, table: TaskTable, admission: Admission, batches: Batches, control: TaskControl, *, serves: bool
@@ -211,7 +216,10 @@ class Runs:
             self.accounts.note_started_work(run_id, loaded=run_id in self._live_runs)
 
     def _cancel_started_work(self, run: Run) -> None:
-        """Have the work cancelled that the steps of a run have started, or may have started."""
+        """Request the cancellation of the work that a run's steps have started.
+
+        For a run that is not loaded, it is unknown whether there is any, so the request is always made.
+        """
         terms = self.accounts.by_run.get(run.id)
         if run.id not in self._live_runs or (terms is not None and terms.started_work):
             self._table.lineages.cancelled[encode(run.id, "run")] = run.created_us
@@ -407,7 +415,11 @@ class Runs:
         return parent is not None and self.accounts.is_unattended(run_id) and step_index in parent.compiled.outage_steps
 
     def _command_for_child(self, task: Task, child: NewRun) -> CommandOptions | None:
-        """Return the options that a child run inherits. Equal children must not all take the same earlier answers."""
+        """Return the options that a child run inherits from the command that started its parent.
+
+        Of several children with the same workflow and input, only the first may reuse the answers of earlier runs.
+        Otherwise they would all get the same answers.
+        """
         if task.body.step is None:
             return None
         run_id, step_index, _ = task.body.step
@@ -468,6 +480,7 @@ class Runs:
         table.commit.keys.extend(rows)
         self._changed_runs[run_id] = run
         if self._executes_runs:
+            # A new child run takes over the steps that an earlier child completed before its parent was retried.
             kept = [replace(row, run=run_id) for row in new.rows]
             self._steps.rows.update((row.key, row) for row in kept)
             self._open(run, compiled, kept)
@@ -671,6 +684,7 @@ class Runs:
             raise NotPossible("retry", name, state, "it never started; start a new run")
         before = NewRun(compiled.plan, run.input)
         succeeded = run.state == RunState.SUCCEEDED
+        # `latest` has the definition and input to continue with, if the request changes them.
         after = event.latest or before
         start = self._first_step_of_retry(event, run, after.plan)
         kept = rows_to_keep(

@@ -168,7 +168,10 @@ class Steps:
             self._fetch_results()
 
     def record_outcome(self, live_run: LiveRun, outcome: Outcome, result: bytes) -> None:
-        """Record the outcome of a step's task."""
+        """Record the outcome of a step's task.
+
+        It is ignored unless the task is still the unfinished task of its step or item.
+        """
         step = outcome.body.step
         assert step is not None  # checked by the caller
         _, step_index, item = step
@@ -497,6 +500,7 @@ class Steps:
         if _evaluate("args", partial(live_run.lacks_input, step_index, prepared, context)):
             self._skip(live_run, step_index, item)
             return
+        # A template calls this when it puts a null into a text.
         context[ON_NULL] = partial(self._warn_of_null, live_run, step_index)
         if fan_out is not None and fan_out.draft is not None:
             row_of = prepared.arguments if prepared.batch is None else prepared.row
@@ -589,6 +593,7 @@ class Steps:
         """Accept a batch whose rows are the tasks of these items, in order."""
         rows = self._batches.accept(draft)
         for item, row in zip(items, rows, strict=True):
+            # The rows share one body, and each needs its own to name its item.
             row.body = replace(row.body, step=(live_run.run.id, step_index, item), history=list(row.body.history))
             self._note_task(live_run, step_index, item, row.id, event_json)
         if live_run.plan.steps[step_index].risky and self.risky_held:
