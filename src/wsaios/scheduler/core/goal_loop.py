@@ -44,6 +44,8 @@ class GoalLoop:
     fired or a sampler answered. A goal without a feasible strategy is reviewed after any change to a component.
 
     A *setting* is a strategy with a value for each parameter, and a *plan* is the work of the cycle that tries it.
+    A *sampler* suggests the next setting, and its answer arrives later. The rules *exclude* a setting if they forbid
+    one of its actions or values.
     """
 
     def __init__(
@@ -262,6 +264,7 @@ class GoalLoop:
             self._goals.report(goal.id, progress)
             if not self._decisions.searches(tracked):
                 return tracked
+            # `since` counts the cycles before the current metric was set. Only later ones inform the search.
             if progress.cycles > progress.since:
                 self._load_cycles(tracked, before=progress.cycles + 1)
         else:
@@ -290,7 +293,7 @@ class GoalLoop:
         earlier = [msgspec.json.decode(record.value, type=Cycle) for record in reversed(answer.records)]
         tracked.cycles = recent(cycle for cycle in (*earlier, *tracked.cycles) if cycle.number > tracked.progress.since)
         if len(tracked.cycles) < len(earlier) == WINDOW:
-            # An outage has taken up a part of the window, so the measurements begin earlier.
+            # The page was full, but `recent` has dropped cycles that an outage interrupted. Fill up with earlier ones.
             self._load_cycles(tracked, before=earlier[0].number)
             return
         self._estimate(tracked)
@@ -362,6 +365,7 @@ class GoalLoop:
         """Start a goal's next cycle, or store why it cannot start. `suggestion` is the answer of its sampler."""
         goal_id = tracked.goal.id
         tracked.question = None
+        # A suggestion without a strategy says why the sampler could not choose one.
         if suggestion is not None and not suggestion.strategy:
             reason = suggestion.why
             tracked.due_us = self._table.now_us + _SAMPLER_RETRY_DELAY_US

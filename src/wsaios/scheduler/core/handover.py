@@ -97,6 +97,7 @@ class Handover:
             if task is None or task.state != State.RUNNING or task.fence != fence:
                 effects.cancels.append(AttemptRef(*ref))
                 if reservation is not None and reservation.released_for & SUSPENDED and not table.tasks_of_call(ref):
+                    # Resume it, so that it does not stay suspended forever if the engine misses the cancellation.
                     self.resumed.append(reservation.refs[0])
         for ref in dict.fromkeys(self.resumed):
             effects.resumes.append(Resumed(AttemptRef(*ref), executor.yields.resume(ref, table.now_us)))

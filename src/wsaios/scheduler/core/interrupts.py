@@ -48,6 +48,7 @@ class Interrupts:
         table = self._table
         scope = event.scope
         if event.verb == "replay":
+            # Replayed work is no longer a command's, so the records of finished work must go first.
             table.commands.prune()
             return False
         if scope.kind not in {"batch", "run"} or not table.commands.is_interrupted(_name_of(scope)):
@@ -57,8 +58,10 @@ class Interrupts:
         if event.verb != "pause":
             return False
         if scope.kind == "batch":
+            # Without its stop, the batch is simply paused. The caller applies the pause and replies.
             table.batches[scope.number].meta.pop(STOP, None)
             return False
+        # The run is paused already, so only the reply is left.
         table.reply(event.token, int(RunState.PAUSED))
         return True
 

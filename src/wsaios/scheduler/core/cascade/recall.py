@@ -52,8 +52,8 @@ class Recall(NamedTuple):
 
         They are the least confident rows with the label. The choice must not depend on the sample's order or answers.
         """
-        ranks = [rank for rank, label in enumerate(cheap_labels) if label == self.label]
-        return ranks[::-1][: max(0, self.enough_found(len(cheap_labels)) - found_rows)]
+        ranks_with_label = [rank for rank, label in enumerate(cheap_labels) if label == self.label]
+        return ranks_with_label[::-1][: max(0, self.enough_found(len(cheap_labels)) - found_rows)]
 
     def bound(self, cheap_labels: Sequence[str], expensive_labels: Mapping[int, str], found_rows: int) -> Bound:
         """Return the bound on the misses, given both models' labels by rank.
@@ -72,5 +72,5 @@ class Recall(NamedTuple):
 
 
 def recall_targets(shares: Mapping[str, float] | None, confidence: float) -> tuple[Recall, ...]:
-    """Return the targets of a batch with this option."""
+    """Return a batch's targets for recall. `shares` has, by label, the share of its rows that must be found."""
     return tuple(Recall(label, share, confidence) for label, share in (shares or {}).items())

@@ -1,7 +1,8 @@
 """Move the rows of a cascade between its two models, and keep its counts.
 
 Between its calls a row is held: it is pending in the shard of the expensive model, and its task body stores the cheap
-model's answer, if there is one.
+model's answer, if there is one. A cheap answer that is kept is *respelled*: it is written as the expensive model writes
+the same answer. The package's docstring describes the phases.
 """
 
 from typing import Final
@@ -30,6 +31,7 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.stages import Stages
 
 _FAILURES_OF_ONE_ROW: Final = frozenset({UnusableAnswer.__name__, "SchemaMismatch"})
+"""These failures say nothing about whether the cheap model can answer the other rows."""
 _ERROR_CHARS: Final = 500
 
 
@@ -67,6 +69,7 @@ class CascadeRows:
     def ask_expensive(self, task: Task, row: CascadeRow, reason: str) -> None:
         """Let a held row call the expensive model."""
         self._release(task, row, Place.EXPENSIVE)
+        # What the cheap model wrote before its answer does not belong to the new answer.
         task.body.thinking = ""
         if task.state != State.PAUSED:
             self._table.move(task, State.READY, reason)
@@ -108,6 +111,7 @@ class CascadeRows:
             spend = task.body.spend or NOTHING
             scored = self._read_cheap(task, result)
             is_cut = spend.cut_prompts or any(was_cut(batch.meta, prompt) for prompt in spend.longest_prompts)
+            # An answer that was cut off, or that is based on only a part of its prompt, is never kept.
             is_partial = spend.truncated or is_cut
             self._hold_again(task, row, Scored(error=scored.error) if is_partial else scored, "has answered")
             return True
@@ -120,6 +124,7 @@ class CascadeRows:
         batch, cascade = self._batch_and_cascade(task)
         spend = task.body.spend or NOTHING
         self.note_spelling(batch, cascade, result)
+        # A row that already has its label has been counted, and must not be counted again.
         is_first_answer = not row.label
         if is_first_answer and cascade.labels is not None:
             row.label = label_in(result)
@@ -180,6 +185,7 @@ class CascadeRows:
         if spec is None or kind_of(spec) is not EMBEDDING_MODEL:
             return read_answer(result)
         reason = why_no_classifier(spec, has_labels=definition_of(batch.meta).labels is not None)
+        # An embedding model is of use only if a classifier can be trained on its vectors.
         cascade.learns = not reason
         return Scored(error=str(reason))
 
@@ -200,6 +206,7 @@ class CascadeRows:
         row.tokens = spend.tokens
         row.nanocost = spend.nanocost
         if spend.truncated or spend.cut_prompts:
+            # These two describe the cheap answer, which is discarded. They must not mark the row's final answer.
             body.spend = replace(spend, truncated=0, cut_prompts=0)
         table.stage_counts.add_incoming(cheap_shard, -1)
         reason = f"{cheap_shard.handler} {outcome_text}; {WAITS}"
@@ -210,7 +217,7 @@ class CascadeRows:
         """End the hold of a row, which goes to `place`. A paused row gets there when it is resumed."""
         row.place = place
         if place == Place.EXPENSIVE:
-            # The mark belongs to the cheap model's answer, which the row does not keep.
+            # The flag says that the cheap model's answer lacked a field, but the row does not keep that answer.
             task.body.flags &= ~Flag.OMITTED_FIELDS
         if task.state == State.PAUSED:
             task.body.resume_to = State.READY

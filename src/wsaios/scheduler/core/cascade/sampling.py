@@ -1,5 +1,8 @@
 """Decide from a random sample how many of the cheap model's most confident answers can be kept.
 
+To *draw* a row is to add it to the sample, for which the expensive model must answer it too. The row *agrees* if both
+models give the same answer, and is an *error* otherwise.
+
 A candidate is a number of answers to keep. The candidates are tested in ascending order, and the first that fails ends
 the search. Each test can therefore use the full confidence level, without a correction for multiple tests (BARGAIN,
 arXiv 2509.02896). Each test is a sequential "test by betting", which is valid for sampling without replacement and for
@@ -75,6 +78,7 @@ class Bound(NamedTuple):
     Attributes:
         loss: Returns the loss of a drawn rank: 1 for an error, 0, or a credit of −`most_credit`.
         allowed: The highest total that keeps the promise.
+        most_credit: The largest credit that one row can earn.
         step: The least amount by which a total can exceed that, if all losses are whole numbers.
     """
 
@@ -192,6 +196,7 @@ class _Test:
         if self._draws < _MIN_DRAWS or agreement_needed <= 0:
             return 0.0
         mean = self._estimated_agreement()
+        # Add one standard error, and stay below 1 for the logarithm.
         mean = min(mean + sqrt(mean * (1 - mean) / self._draws), 1 - 1e-9)
         if mean <= agreement_needed:
             return inf
@@ -206,8 +211,9 @@ class _Test:
 
     def _agreement_needed(self) -> float:
         """Estimate the share of the undrawn rows that must agree to reach that mean, allowing for their credits."""
-        limit = self._highest_mean()
-        return max(limit - self._credit / max(1, self._draws), limit / 2)
+        highest_mean = self._highest_mean()
+        return max(highest_mean - self._credit / max(1, self._draws), highest_mean / 2)
 
     def _estimated_agreement(self) -> float:
+        """Return the share of the draws that agree, smoothed so that it is never 0 or 1."""
         return (self._agreed + 0.5) / (self._draws + 1)

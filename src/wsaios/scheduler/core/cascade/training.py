@@ -26,9 +26,9 @@ _MAX_ROUNDS: Final = 10
 _TRIAL_ROUNDS: Final = 2
 """A classifier that does not pay is given up after this many rounds."""
 _MIN_GAIN: Final = 0.02
-"""The search for a label ends when a round is expected to add less than this share to the rows found."""
+"""The rounds for a target for recall end when one is expected to add less than this share to the rows found."""
 _EXTRA_SAVING: Final = 0.1
-"""A classifier must save this share of the rows more than a cheap model, since even a guessed label is often right."""
+"""A classifier must save this much more of the cost than a cheap model must, since even a guess is often right."""
 _DIRECT_SHARE: Final = 0.05
 """With a provider batch, the rounds may take this share of the rows. They are direct calls, at twice the price."""
 
@@ -83,7 +83,10 @@ class Training(NamedTuple):
         return pays_off(agrees, remaining, self.agreement, self.confidence, price_ratio + _EXTRA_SAVING + direct_share)
 
     def next_round(self, agrees: Sequence[bool], candidates: Mapping[int, Prediction], chosen: int) -> list[int]:
-        """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows."""
+        """Return the `candidates` to train on next; none if training should end. Earlier rounds had `chosen` rows.
+
+        `agrees` is the result of `cross_validated`, and `candidates` has the predictions for the unanswered rows.
+        """
         size = self._round_rows
         most = self._most_rows(_MAX_ROUNDS if self.pays(agrees) else _TRIAL_ROUNDS)
         # The rows whose label the classifier is too unsure of go to the expensive model in any case.
@@ -116,6 +119,7 @@ class Training(NamedTuple):
         return self.random_rows // 2
 
     def _most_rows(self, rounds: int) -> int:
+        """Return how many rows so many rounds may take in all."""
         most = rounds * self._round_rows
         return min(most, round(_DIRECT_SHARE * self.rows)) if self.provider_batch else most
 

@@ -51,7 +51,10 @@ class GoalAccounts(Protocol):
 
 
 class Book:
-    """The usage and the cap of each account. Usage is stored in subtotals, as in `Spending`.
+    """The usage and the cap of each account.
+
+    Usage is stored in *subtotals*. Each core writes running sums under keys of its own, so it need not read an account
+    in order to add to it. An account's usage is the sum of its subtotals.
 
     Attributes:
         loaded: The accounts in memory. An account's `spent` is None until the ledger has answered.
@@ -72,7 +75,7 @@ class Book:
 
     def charge(self, names: Iterable[str], spend: Spend) -> None:
         """Store usage in these accounts. The caller adds it to those that are loaded."""
-        # `truncated` describes a task's own result, and the result of the work above is not that answer.
+        # These three fields say how one answer ended, so they do not apply to the work above its task.
         spend = msgspec.structs.replace(spend, truncated=0, finish_reason=None, cut_prompts=0)
         for name in names:
             if kind_of(name) == "goal":
@@ -154,10 +157,11 @@ class Book:
             self._needing_prices.add(name)
         if batch_answers:
             batch_record, batch_subtotals = batch_answers
+            # The account has a copy of the batch's cap, which applies once the batch's record is gone.
             copied_cap = None if statement.terms is None else statement.terms.cap
             self._caps[name] = next((definition_of(batch.meta).cap for batch in batch_record.batches), copied_cap)
             account.spent += total_of(batch_subtotals)
         else:
-            # The stored cap is pruned long after its work has ended. What remains of it is then unknown, so assume
-            # none.
+            # `terms` has the stored cap, and is pruned long after its work has ended. How much of the cap was left is
+            # then unknown, so it counts as used up.
             self._caps[name] = _USED_UP_CAP if statement.terms is None else statement.terms.cap

@@ -87,7 +87,7 @@ class AccountChain:
         self.book = Book(table, goals)
 
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
-        """Return how many of `most` rows of a window may start under these accounts. If none may, `run` wakes it."""
+        """Return how many of `most` rows may start under these accounts. If none may, `run` wakes the window."""
         shard = window.shard
         capped = self._capped_accounts(accounts)
         if capped is None:
@@ -139,6 +139,7 @@ class AccountChain:
                 self._fail(window, reached_cap)
             if window.parked is Parked.CAP:
                 table.executor.unpark(window)
+        # A paused run goes on if the cap has room again. It also does if the cap is now final, so that its tasks fail.
         for run_id, name in self._runs.stopped():
             capped = self._capped_accounts((name,))
             if capped is not None and ((reached_cap := self._reached_cap(None, capped)) is None or reached_cap.final):
@@ -164,6 +165,7 @@ class AccountChain:
         is_below = dict[int, bool]()  # by shard id
         for task_id, fence in slots:
             reservation = slots.reservation((task_id, fence))
+            # Skip a call that has released its slot, or that waits in its slot for other tasks.
             if reservation is None or reservation.released_for or reservation.blocked:
                 continue
             shard = reservation.shard
@@ -216,16 +218,19 @@ class AccountChain:
             )
 
     def _can_pause(self, name: str) -> bool:
+        """Return whether an account is that of an unfinished batch or run, whose cap can still be raised."""
         if kind_of(name) == "batch":
             batch = self._table.batches.get(decode(name, "batch"))
             return batch is not None and not is_over(batch)
         return kind_of(name) == "run" and self._runs.can_continue(decode(name, "run"))
 
     def _may_spend(self, handler: str) -> bool:
+        """Return whether a handler's own calls can report usage. That is assumed for an unknown handler."""
         spec = self._table.executor.handlers.get(handler)
         return handler not in {COMMAND_HANDLER, WORKFLOW_HANDLER} and (spec is None or spec.reports_usage)
 
     def _rows_under_cap(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
+        """Return how many rows of a handler fit under a cap, after what other calls and provider batches reserve."""
         executor = self._table.executor
         cap = cap.minus(self._provider_rows.reserved_below(name) or NOTHING)
         # Counting the running calls takes a pass over all slots, which is needless far from the cap.
@@ -277,6 +282,7 @@ class AccountChain:
             table.executor.touch(window)
 
     def _evict_unused_accounts(self) -> None:
+        """Forget the accounts that no waiting task, running call or paused run needs, unless they are being loaded."""
         table = self._table
         slots = self._table.executor.slots
         waiting = [window.shard for window in table.executor.windows.values() if window.head() is not None]

@@ -178,7 +178,7 @@ class Breakers:
         self.again_us: int | None = None
 
     def wait_of(self, shard: Shard, submitter: Submitter = Submitter.OTHER) -> OutageWait:
-        """Return how long a task of this shard waits for its provider."""
+        """Return how long a task of this shard waits for its provider. `batch_s` is None unless a breaker applies."""
         batch = self._table.batches.get(shard.batch)
         return outage_wait(shard.handler, batch, submitter, model_has_answered=shard.handler in self.answered_us)
 
@@ -223,6 +223,7 @@ class Breakers:
         row.alone = alone
         if of_worker:
             return True
+        # A row's content can make a server fail, but cannot prevent a connection to it.
         may_be_bad_row = fault.cause == Cause.OUTAGE and fault.failure.kind not in _CONNECTION_FAILURES
         if breaker.screening is not None and may_be_bad_row:
             breaker.screening.failed(task, fault.failure, task.body.changed_us)
@@ -308,8 +309,8 @@ class Breakers:
         self.again_us = None
         for breaker in list(self.active.values()):
             batch = self._table.batches.get(breaker.shard.batch)
-            needed = breaker.failures or breaker.overloads or breaker.rows or breaker.passed_check
-            if batch is None or not needed or not self._act_on(batch, breaker):
+            is_needed = breaker.failures or breaker.overloads or breaker.rows or breaker.passed_check
+            if batch is None or not is_needed or not self._act_on(batch, breaker):
                 self.active.pop(breaker.shard.id, None)
         if not self.active:
             self.again_us = None

@@ -107,6 +107,7 @@ class Caps:
             # `spent` is None while the usage is being loaded, and nothing may start meanwhile.
             account = self._account(shard.tenant, quota)
             if account.spent is not None and account.meters(shard.handler) and _is_gateway_request(window):
+                # A provider's batch may hold its share for a day, so a gateway request cannot wait for that.
                 left = quota.minus(account.spent + (self._provider_rows.reserved(shard.tenant) or NOTHING))
                 if left.reached(NOTHING):
                     self._fail_gateway_request(window)
@@ -117,6 +118,7 @@ class Caps:
                 if account.spent is not None and quota.reached(account.spent):
                     reason = Parked.QUOTA_USED_UP
         if (cap := self._cap_of(shard.batch)) is not None:
+            # `uncounted` is set once the cap is known not to work. No row then starts, and `run` stops the batch.
             is_uncounted = self._account(shard.batch, cap).uncounted
             most = 0 if is_uncounted else min(most, self._rows_under_cap(shard.batch, cap, shard.handler))
         if most:
@@ -172,8 +174,8 @@ class Caps:
     def record_success(self, report: Ended) -> None:
         """Record that a row has succeeded.
 
-        A row that reported no usage is measured as having used nothing, which lets more rows run at once. The exception
-        is a row that `_count_silent` counts, because it should have reported usage.
+        A row that reported no usage enters its handler's average as zero, which lets more rows run at once. The
+        exception is a row that `_count_silent` counts, because it should have reported usage.
         """
         reservation = self._table.executor.slots.reservation((report.task, report.fence))
         if reservation is None:
@@ -220,8 +222,8 @@ class Caps:
     def _count_silent(self, shard: Shard) -> bool:
         """Count a successful row towards `SILENT_ROWS`, if no row of its batch has reported the capped unit yet.
 
-        Such a row is *silent*. It is counted at the last of its handlers that could report usage. Return whether it
-        was.
+        Such a row is *silent*. In a chain, it is counted at the last of its handlers that could report usage. Return
+        whether it was counted.
         """
         account = self.accounts.get(shard.batch)
         if account is None or account.spent is None or account.silent_rows is None:
@@ -233,6 +235,7 @@ class Caps:
             return False
         reporters = [name for name in handlers_of(batch) if name not in specs or specs[name].reports_usage]
         missing = _missing_unit(cap, account.spent)
+        # Counting ends once the unit has been reported. It is needless with a model, which `record` checks.
         if missing is None or any(name.startswith(MODEL) for name in reporters):
             # If a row reports usage after the batch was marked to stop for lack of reports, cancel that stop.
             account.uncounted = None if account.silent_rows else account.uncounted
@@ -326,9 +329,11 @@ class Caps:
         # A call that waits for subtasks must reserve none of its tenant's quota, or they might never start.
         shards = self._table.executor.slots.shards(released=isinstance(owner, int))
         own = Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
+        # The two counts overlap in the batch's own calls, so `|` takes the larger for each handler.
         return own | self._spending_calls(owner) if isinstance(owner, int) and self._has_children(owner) else own
 
     def _has_children(self, batch: int) -> bool:
+        """Return whether a row of a batch has started other work."""
         return batch in self._table.batches and STARTED_WORK in self._table.batches[batch].meta
 
     def _spending_calls(self, batch: int) -> Counter[str]:
@@ -345,6 +350,7 @@ class Caps:
         if batch is None or cap is None:
             del self.accounts[batch_id]
         elif self._provider_rows.reserved(batch_id) is not None:
+            # Rows at the provider's batch API are still running too.
             return
         elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending_calls(batch_id):
             self._stops.stop(batch, account.uncounted or Stop("cap", reached_cap_reason("the batch", cap, spent)))
@@ -400,5 +406,6 @@ def _gateway_share(unspent: Cap) -> Spend:
 
 
 def _is_gateway_request(window: ShardWindow) -> bool:
+    """Return whether a window's head is a gateway request. Those are the tasks with `Flag.TRANSIENT`."""
     head = window.head()
     return head is not None and bool(head.body.flags & Flag.TRANSIENT)

@@ -27,7 +27,8 @@ class DispatchCycle:
     """Starts every task that may start, in policy order.
 
     `LaneFiller` chooses a lane's next window, `Filters` says how many of its tasks may start, `Parking` parks it if
-    none may, and `Starter` dispatches the calls.
+    none may, and `Starter` dispatches the calls. A *suspended* call is a coroutine that has given up its slot at a
+    checkpoint, and waits to get one again.
 
     Attributes:
         held: No new task may start, for example during a shutdown.
@@ -116,6 +117,7 @@ class DispatchCycle:
         """Update the priorities of suspended calls, and resume those in lanes where nothing else may start."""
         suspended = self._executor.suspended
         yields = self._executor.yields
+        # `lifted` has the calls whose priority is raised at present, which may have to be restored.
         if yields.lifted or ((self.parking.has_new_waiter or yields.newly_suspended) and suspended):
             self._inheritance.run()
         if suspended:

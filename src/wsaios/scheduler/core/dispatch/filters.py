@@ -100,6 +100,7 @@ class Filters:
             verdict = _UNBOUNDED
         if verdict.rows and self._executor.unmet_demands and self._lacks_worker(window):
             return FilterResult(parked=Parked.NO_WORKER)
+        # `lent` has the slots of calls that wait with `keep_slot`. Only models may use those meanwhile.
         if self._executor.slots.lent and verdict.rows:
             verdict = self._check_kept_slots(window, verdict)
         # Limits come last, because a window that waits for a limit blocks the windows behind it.
@@ -114,6 +115,7 @@ class Filters:
             return Parked.BATCH_PAUSED
         if self._table.commands.why_waiting(shard) is not None:
             return Parked.OTHER_COMMAND
+        # Priority class 0 is the bulk class.
         if self._pauses.bulk_held and not shard.priority_class:
             return Parked.DEGRADED_MODE
         return None
@@ -182,6 +184,7 @@ class Filters:
         limit_rows = executor.arbiter.rows(window, spec, self._table.now_us, self._pauses.allows_window)
         if limit_rows > 0:
             return FilterResult(min(rows, limit_rows), limit_rows=limit_rows)
+        # With `NEVER`, waiting would not help, so only the first task is refused and the window is not parked.
         return FilterResult(parked=None if limit_rows == NEVER else Parked.LIMIT, limit_rows=limit_rows)
 
     def _lacks_worker(self, window: ShardWindow) -> bool:

@@ -15,6 +15,7 @@ from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 FIRST_ROWS: Final = 50
+"""How many rows must fail alike to stop a batch."""
 _VARYING: Final = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*")
 """Matches words with digits, such as counts and request ids. They are masked before error messages are compared."""
 
@@ -22,7 +23,8 @@ _VARYING: Final = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*")
 class _FailureCount(msgspec.Struct):
     """A count of the rows that failed with the same error.
 
-    `signature` is that error's message with its numbers masked. It is empty for unusable answers.
+    `signature` is that error's message with its numbers masked. It is empty for unusable answers. `stop` is the reason
+    that the batch gets if it stops.
     """
 
     stop: Stop
@@ -38,6 +40,9 @@ class FirstRows:
     if it says that the model lacks what was asked for. The counts are not stored, and start from zero after a stop.
 
     A refused form of attachment stops a batch at any time, since the rows before it may have had none.
+
+    All this applies only if the batch has the option `hold` for the handler, which `BatchDefinition.holds` tells.
+    `FirstRows.holds` is another question: whether the failures so far keep rows from starting.
 
     Attributes:
         series: By batch and handler, the failures so far.
@@ -63,6 +68,7 @@ class FirstRows:
             self._stops.stop(batch, Stop("attachment", str(failure)))
         if not self.is_judging(batch, shard.handler):
             return
+        # The server has sent an error response whose cause the engine does not recognise.
         is_unknown_status = report.cause == Cause.NONE and stored_response(failure.traceback) is not None
         if report.cause == Cause.REQUEST or is_unknown_status:
             new = _FailureCount(Stop("refused", str(failure)), masked(failure))
@@ -120,7 +126,12 @@ def masked(failure: Failure) -> str:
 
 
 def _was_answered(report: Ended) -> bool:
-    """Return whether a failed attempt received an answer from the model, and so was billed for it."""
+    """Return whether a failed attempt received an answer from the model, and so was billed for it.
+
+    A call that got no answer, as after a timeout, may have usage too, but only an estimate. So a call whose tokens were
+    not `estimated` was answered. If all were estimated, the attempt counts only if it failed with an error that no
+    retry would cure (`GIVEN_UP`), which a timeout is not.
+    """
     spend = report.spend
     if spend is None or not spend.calls:
         return False

@@ -74,6 +74,7 @@ class LaneFiller:
             return True
         # `extra_calls` is how many calls may be dispatched beyond the lane's free slots.
         extra_calls = executor.prefetch.rows(lane, shard.handler) // spec.batch_size
+        # A lane may have more slots than workers. A call in one of those `queue_slots` waits for a worker.
         queue_slots = executor.queue_slots.get(lane, 0)
         # The gateway requests that this task would overtake only because it has waited so long.
         overtaken_requests = overtaken_calls(executor, window, head) if executor.online_windows else None
@@ -90,6 +91,7 @@ class LaneFiller:
         if overtaken_requests:
             self._start_aged_or_gateway_request(window, head, verdict, overtaken_requests)
             return True
+        # Micro-batches and tasks with a key need checks of their own for each call.
         starts_singly = spec.batch_size == 1 and not (shard.concurrency_key or has_default_order_key)
         if not (starts_singly and self._start_several(window, lane, verdict, room, prefetch=prefetch)):
             self._start_call(window, head, lane, verdict, prefetch=prefetch)
@@ -123,7 +125,9 @@ class LaneFiller:
         shard = window.shard
         spec = executor.handlers[shard.handler]
         options = executor.options(head, shard.handler)
+        # If the handler's limit counts requests to its server, a task that is a whole request needs a call of its own.
         most = 1 if spec.limits_requests and self._is_whole_request(head, shard) else spec.batch_size
+        # A task expires only if it has never started.
         if head.expires_us is not None and head.expires_us <= table.now_us and not head.body.flags & _STARTED:
             window.take(1, table.now_us)
             table.expire(head)
@@ -147,7 +151,8 @@ class LaneFiller:
     ) -> None:
         """Fill one slot, with either an aged task or one of the gateway requests that it would overtake.
 
-        They take turns, so aged tasks get at most every second slot while such requests wait.
+        An *aged* task is first in order only because it has waited so long. The two kinds take turns, so aged tasks get
+        at most every second slot while such requests wait.
         """
         turn = next_in_turn(self._executor, calls, self._table.now_us)
         if turn is None:
@@ -185,6 +190,7 @@ class LaneFiller:
         """Return whether a task came through the OpenAI API, so that it cannot share its request with other rows."""
         if shard.batch:
             return OPENAI_JOB in self._table.batches[shard.batch].meta
+        # This flag marks a gateway request.
         return bool(task.body.flags & Flag.TRANSIENT)
 
     def _probes_first(self, window: ShardWindow, lane: str) -> bool:

@@ -38,6 +38,7 @@ class LimitSettings:
             return
         table.executor.limit(limits)
         for limit in limits:
+            # A limit that bounds nothing deletes the stored one.
             value = msgspec.to_builtins(limit) if limit.bounds else None
             table.commit.facts.append((LIMITS, limit.on, value))
 

@@ -62,7 +62,8 @@ def store_pace(table: TaskTable, batch: Batch, pace: Pace) -> None:
 def probe_rows(batch: Batch) -> int:
     """Return how many rows to send online at the start, to measure how long a call takes.
 
-    They are at most 0.5 % of the rows, so they add at most 0.25 % of what the whole batch would cost online.
+    They are at most 0.5 % of the rows, so they add at most 0.25 % of what the whole batch would cost online. They are
+    not the probes of the glossary, which test a failing provider.
     """
     return min(batch.rows // _ROWS_PER_PROBE, _MAX_PROBES)
 
@@ -115,5 +116,6 @@ def _measure_handler(
         # A change of less than 10 % is not worth a write.
         if measured_us and abs(measured_us - stored_times.get(handler, 0)) * 10 > measured_us:
             stored_times[handler] = measured_us
+    # `reserved_share` of the concurrent calls is kept free for the interactive class.
     rows_per_round = max(1.0, concurrent_calls * (1 - spec.reserved_share)) * spec.batch_size
     return ceil(rows / rows_per_round), rows * pace.row_us.get(handler, 0)

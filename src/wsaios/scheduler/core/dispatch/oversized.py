@@ -29,8 +29,9 @@ class _Need(NamedTuple):
 class OversizedTasks:
     """Pauses oversized tasks, so that they do not block others.
 
-    Paused tasks leave memory. So for each need that workers could meet, a fact stores the first id of its tasks. When
-    the lane has grown enough, the unfinished tasks are scanned from there. The scan restarts after a crash.
+    A task that is too large only for its lane's present workers has a `_Need`, and resumes when they can meet it.
+    Paused tasks leave memory, so a fact stores the lowest task id for each need. When the lane has grown enough, the
+    unfinished tasks are scanned from that id on. The scan restarts after a crash.
     """
 
     def __init__(self, table: TaskTable) -> None:

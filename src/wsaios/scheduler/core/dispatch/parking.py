@@ -28,7 +28,8 @@ class Parking:
         promised: By concurrency key, the attempts that are being preempted, and the id of the shard that may use the
             key when they have ended.
         freed_positions: By lane, the position of the first task whose key or stage queue has room again.
-        behind_kept_slots: The lane and the priority class of each window that is parked for `Parked.KEPT_SLOTS`.
+        behind_kept_slots: The lane and the priority class of each window that is parked for `Parked.KEPT_SLOTS`: the
+            only free slots are those of calls that wait with `keep_slot`, which only models may use.
     """
 
     def __init__(self, table: TaskTable, pauses: Pauses, filters: Filters, oversized: OversizedTasks) -> None:
@@ -197,12 +198,14 @@ class Parking:
 
     def waits_for_rows(self, window: ShardWindow, most: int, max_wait_us: int) -> bool:
         """Return whether a partial micro-batch should wait for more rows, and if so, park its window."""
+        # There is no need to wait if the ledger has more ready rows, or the window has enough.
         if not window.complete or len(window) >= most * 2 or window.ready(most) >= most:
             return False
         if not self._table.stage_counts.can_get_more_rows(window.shard):
             return False
         head = window.head()
-        # A task with a `cap` has a limit on its micro-batch, for example after a failure, so it waits for no others.
+        # `body.cap` is no cap on cost. It limits the size of the task's micro-batch, for example after a failure, so
+        # the task waits for no others.
         if head is None or head.body.cap:
             return False
         oldest_us = min(window.oldest_us(most), self._table.now_us)

@@ -26,14 +26,14 @@ class Pauses:
         self.stalled_lanes: frozenset[str] = frozenset()
 
     def allows(self, shard: Shard, lane: str) -> bool:
-        """Return whether no pause, batch restriction or degraded mode blocks the shard's tasks."""
+        """Return whether no pause, rule for commands (see `Commands`) or degraded mode blocks the shard's tasks."""
         paused = self._paused_scopes()
         if self._table.commands.why_waiting(shard) is not None or (self.bulk_held and not shard.priority_class):
             return False
         return not paused or not {"all:*", f"lane:{lane}", f"batch:{shard.batch}"} & paused
 
     def allows_window(self, window: ShardWindow) -> bool:
-        """Return whether no pause or batch restriction blocks the window's tasks."""
+        """Return `allows` for a window's shard and lane."""
         return self.allows(window.shard, window.lane)
 
     def blocks(self, shard: Shard) -> bool:

@@ -27,6 +27,7 @@ class Preemptor:
         executor = self._executor
         granted = Counter[object]()
         claiming_windows = list[ShardWindow]()
+        # The slots that the windows before the current one want.
         calls_ahead = 0
         lane_slots = executor.slots.slots(lane)
         for window in executor.preemption.waiting(lane, self._table.now_us):
@@ -37,6 +38,7 @@ class Preemptor:
             victims, enough = executor.preemption.victims(lane, window, calls_ahead, calls, self._table.now_us)
             for ref in victims:
                 self._interrupt(lane, ref)
+            # A killed process takes time to end. Until then, keep what it frees for this window.
             if victims and executor.kinds[lane] != "async":
                 claiming_windows.append(window)
                 if window.shard.concurrency_key:

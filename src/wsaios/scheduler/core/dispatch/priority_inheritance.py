@@ -1,5 +1,7 @@
 """Priority inheritance for suspended calls.
 
+A *suspended* call has given up its slot at a checkpoint, but still holds its share of limits and its concurrency key.
+
 If a waiting task needs a limit or a concurrency key that a suspended call holds, and the task ranks before the call,
 the call takes the task's sort key.
 """
@@ -42,7 +44,8 @@ class PriorityInheritance:
     def _restore_priorities(self, waiters: dict[object, Rank]) -> None:
         """Restore each raised call that no earlier task waits for any more.
 
-        What a raised call that is running again holds is removed from `waiters`, because it will be released soon.
+        A raised call that is running again will soon release its limits and its key. Those are therefore removed from
+        `waiters`, so that no other call is raised for them.
         """
         executor = self._table.executor
         for ref, own_sort_key in list(executor.yields.lifted.items()):

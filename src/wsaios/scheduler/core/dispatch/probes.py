@@ -400,6 +400,7 @@ class Probes:
             series.check.works = works
             series.check = None
         for task, row in self._held_tasks(series):
+            # The held row's last attempt was not counted when it was made ready again.
             task.body.attempts += 1
             self._table.close(task, State.FAILED, row.reason, failure=row.failure)
         series.held = []

@@ -79,7 +79,7 @@ class ProviderFailures:
     def record_failure(self, task: Task, report: Ended, failure: Failure, *, at_most_once: bool) -> bool:
         """Record that a running task's call has failed. Return True if it waits for the provider with its batch."""
         if task.body.flags & Flag.TRANSIENT:
-            # A caller who is waiting needs the error at once; an open circuit would hold the next call.
+            # The caller of a gateway request needs the error at once, and an open breaker would hold the next.
             return False
         self._note_rate_limit(task, report.cause, failure)
         if report.cause in _PROVIDER_CAUSES:
@@ -89,6 +89,7 @@ class ProviderFailures:
             only_this_worker = report.worker_avoided and not at_most_once
             waits = self._breakers.failed(task, fault, alone=alone, of_worker=only_this_worker)
             return waits and not at_most_once
+        # Any other failure counts as a response of the provider. A timeout or a cancellation says nothing about it.
         if report.verdict not in {Verdict.TIMED_OUT, Verdict.CANCELLED}:
             overload = failure if report.cause == Cause.OVERLOAD else None
             self._breakers.answered(task, succeeded=False, overload=overload)
@@ -147,5 +148,6 @@ class ProviderFailures:
         # An overload that names no time to wait may really be an outage.
         may_be_gone = report.cause == Cause.OVERLOAD and not report.retry_after_s
         if may_be_gone and self._breakers.wait_of(shard).batch_s is None:
+            # The fence grows with each dispatch, so it serves as a count of the task's calls.
             return task.fence % OVERLOADS_AN_ATTEMPT == 0
         return refusal_counts(task.fence) and not self._breakers.wait_of(shard).until_window_ends

@@ -1,7 +1,8 @@
 """Dispatch the rows of batches that use a provider's batch API.
 
 These rows run in a special lane, the provider lane, which groups them into *jobs*: one job is one batch at the
-provider. Their attempts take no slot, and keep running when the scheduler restarts.
+provider. Their attempts take no slot, and keep running when the scheduler restarts. A job's `settled` counts the rows
+whose outcomes are committed, and its `done` those that the provider says it has finished.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -125,7 +126,10 @@ class ProviderRows:
         return handler == batch.handler or not why_no_batch_api(handler, self._table.executor.handlers.get(handler))
 
     def is_untried(self, batch_id: int, handler: str) -> bool:
-        """Return whether a large batch has yet to show that its handler's rows can succeed. A cascade's sample does."""
+        """Return whether a large batch has yet to show that its handler's rows can succeed.
+
+        A cascade needs no trial, because its sample consists of direct calls.
+        """
         batch = self._table.batches.get(batch_id)
         if batch is None or batch.rows < _ROWS_WORTH_A_TRIAL or cascade_of(batch.meta) is not None:
             return False
@@ -283,6 +287,7 @@ class ProviderRows:
 
 
 def _is_late(batch: Batch, definition: BatchDefinition) -> bool:
+    """Return whether a batch has switched to direct calls. Another value of `finish_within_s` undoes that."""
     return definition.finish_within_s is not None and pace_of(batch).online_for_s == definition.finish_within_s
 
 

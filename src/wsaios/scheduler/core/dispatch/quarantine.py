@@ -26,6 +26,9 @@ class Quarantine:
     that causes the crashes, and needs only ten groups for a thousand harmless tasks. A task that has crashed the leader
     while running alone always runs alone afterwards.
 
+    `body.deaths` counts the crashes during a task's attempts. At `SUSPECT_DEATHS` it becomes a suspect, and from then
+    on only a crash while it runs alone adds to the count.
+
     Attributes:
         group: The attempts of the suspects that are on trial.
         again_us: When `run` has to be called again, if no event arrives.
@@ -85,6 +88,7 @@ class Quarantine:
             self._wake_at(self._awaiting_other_work[ref])
             return False
         if reservation.released_for:
+            # It is only suspended. Nothing else may start during its trial, so give it its slot back.
             self._resume(ref)
         if self._is_recent(reservation):
             return True

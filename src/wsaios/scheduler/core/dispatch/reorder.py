@@ -61,6 +61,7 @@ class Reordering:
         has_new_time_slice = new_policy and executor.yields.quantum_us() is not None
         for ref in executor.slots:
             reservation = executor.slots.reservation(ref)
+            # The attempts of a micro-batch share one call, which is handled only for the first of them.
             served = table.tasks_of_call(ref) if reservation is not None and ref == reservation.refs[0] else ()
             if reservation is None or not served:
                 continue

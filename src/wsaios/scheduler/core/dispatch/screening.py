@@ -1,7 +1,7 @@
 """Tell bad rows from an outage, in a batch that was submitted through ``/v1/batches`` of the gateway.
 
 Some rows make a server fail as it does in an outage. Screening begins when a batch's rows keep failing, although its
-model has answered a probe.
+model has answered a probe. (`Breakers`, which sends those probes, calls them *checks*.)
 """
 
 from collections.abc import Iterable, Mapping

@@ -34,6 +34,7 @@ class ShardCleanup:
         for window in list(executor.windows.values()):
             batch_is_finished = window.shard.batch and window.shard.batch not in batches
             is_empty = window.complete and window.head() is None and window.parked is not Parked.UPLOADING
+            # A window that has `asked` the ledger for more tasks stays until the answer has arrived.
             if not window.asked and (batch_is_finished or is_empty):
                 executor.drop(window)
         self._window_threshold = max(_WINDOWS, 2 * len(executor.windows))

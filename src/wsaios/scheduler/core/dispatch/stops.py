@@ -21,13 +21,14 @@ class Stops:
 
     Attributes:
         failing: For each stopped batch whose remaining rows are being failed, the failure that they get.
-        followed: The batches whose stops are not logged, because the runs that follow them report those themselves.
+        followed: The batches whose stops are not logged, because a command that waits for them reports those itself.
     """
 
     def __init__(self, table: TaskTable) -> None:
         self._table = table
         self.failing: dict[int, Failure] = {}
         self.followed: frozenset[int] = frozenset()
+        # Go on failing the rows of the batches that stopped under an earlier core.
         for batch in table.batches.values():
             stop = stop_of(batch.meta)
             if stop is not None and not pauses(definition_of(batch.meta), stop) and not self._is_paused(batch):

@@ -1,6 +1,7 @@
 """Starting the child task of a ``call`` and the child batch of a ``call_many``.
 
-In both, `key` is the record key of the step that starts the child.
+In both, `key` is the record key of the step that starts the child. A function uploads the rows of a ``call_many`` to an
+unsealed batch beforehand, and `request.batch` is the id of that batch, or 0.
 """
 
 from hashlib import blake2b
@@ -52,6 +53,7 @@ class Children:
         new.lineage = self._lineage_below(request)
         digest = blake2b(new.handler.encode() + new.payload, digest_size=8).hexdigest()
         if earlier_outcomes and self._replay_earlier_child(earlier_outcomes[0], digest):
+            # Like a new child, it must be checked for whether it is below spared work, and so may call no model.
             table.lineages.unchecked.append((table.tasks[step.child], True))
         else:
             self._admission.submit(Submit(None, [new]))
@@ -90,6 +92,7 @@ class Children:
     def restart_batch(self, request: WatchStep, batch: Batch) -> None:
         """Replay the rows that did not succeed. The others keep their results."""
         batch = self._table.batches.setdefault(batch.id, batch)
+        # This lets the batch leave memory again at the end of the core step, if it is finished then.
         self._table.visited.append(batch.id)
         lineage = self._lineage_below(request)
         put_lineage(batch.meta, lineage)

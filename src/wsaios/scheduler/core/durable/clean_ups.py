@@ -57,6 +57,7 @@ class CleanUps:
 
         def on_loaded(answer: QueryResult) -> None:
             for outcome in answer.outcomes:
+                # A cancellation increments the fence.
                 cancelled_this_attempt = outcome.state == State.CANCELLED and outcome.fence == event.fence + 1
                 if cancelled_this_attempt and _was_in_memory(outcome) and outcome.id not in self._table.tasks:
                     then(outcome)

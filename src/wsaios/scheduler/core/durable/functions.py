@@ -215,6 +215,8 @@ class Functions:
         last_key = ""
         steps: list[StepRecord] = []
         to_run_again: list[str] = []
+        # `retry` names the failed steps that run again. A name with the suffix `DISCARD` runs again even if it has
+        # succeeded, and so do the steps inside it.
         discarded_prefixes = tuple(name.removesuffix(DISCARD) + "/" for name in durable.retry if name.endswith(DISCARD))
         for count, record in enumerate(answer.records, start=1):
             step = decode_step(record.value)
@@ -230,6 +232,7 @@ class Functions:
             if count == _PAGE_STEPS or size_bytes > _PAGE_BYTES:
                 last_key = record.key
                 break
+        # Only the last page has no `last_key`. By then, all discarded steps have been deleted.
         if discarded_prefixes and not last_key:
             durable.retry = [name for name in durable.retry if not name.endswith(DISCARD)]
             self._table.touch(task)
@@ -239,6 +242,7 @@ class Functions:
         """Return how long a call may wait in memory before it is suspended, or None if it must never be suspended."""
         executor = self._table.executor
         shard = self._table.shards[task.shard]
+        # A suspended function is called again later, which neither an at-most-once task nor a gateway request allows.
         if task.body.flags & (Flag.ONCE | Flag.TRANSIENT):
             return None
         lane = lane_of(shard, executor.handlers)
@@ -290,6 +294,7 @@ class Functions:
         if task is None:
             self._clean_ups.if_cancelled(event, partial(self._clean_up_later, event))
             return
+        # Without a watcher, a step may already have ended, and nothing would wake the task. The reply False refuses.
         if not event.names or any(name not in watchers for name in event.names):
             table.reply(event.token, value=False)
             return

@@ -87,12 +87,15 @@ class ParkedCallKeys:
             self._table.released_keys.add(task, reservation, Release.MODEL if only_models else Release.CHILD)
 
     def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
-        """Return whether a call does not keep its key for `models`, or one of them needs that key."""
+        """Return whether a call must release its key: `models`, its `kept_for`, is empty, or one of them needs it."""
         keys = {model.concurrency_key or self._spec_of(model).calls.get("concurrency_key") for model in models}
         return not models or reservation.key in keys
 
     def _must_release_resources(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
-        """Return whether a call holds resources that it does not keep for `models`, or that one of them needs."""
+        """Return whether a call must release its resources.
+
+        If `models`, its `kept_for`, is empty, it must if it holds any. Otherwise it must if one of them needs the same.
+        """
         held = {unit for unit, _ in reservation.options.resources}
         if not models:
             return bool(held)

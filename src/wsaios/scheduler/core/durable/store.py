@@ -49,6 +49,7 @@ class Store:
     def note_progress(self, task: Task) -> None:
         """Record that a task's function has a step which a retry will not run again."""
         durable = self.durable_of(task)
+        # A stage of a chain is identified by the number of handlers that follow it, which `body.then` lists.
         if durable.stored_stage != len(task.body.then):
             durable.stored_stage = len(task.body.then)
             self._table.touch(task)

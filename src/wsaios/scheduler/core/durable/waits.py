@@ -125,10 +125,12 @@ class Waits:
 
     def signal(self, event: DeliverSignal) -> None:
         """Store an event for a task, and wake the task if it is waiting for that event."""
+        # `again` says that the client may have sent this request before, so its token is looked up.
         sent = IdempotencyOf(((CLIENT, event.client_token),) if event.again else (), self._table.now_us)
         store = self._store
         keyed = RecordsByKey(SIGNALS, (idempotency_record(event.task, event.event, event.key),), 0)
         queries: list[Query] = [store.tasks_query([event.task]), sent, keyed]
+        # An event with `since` may answer only the wait that began at that time.
         if event.since is not None:
             queries.append(store.prefix_query(APPROVALS, approval_key(event.tenant, prefix_of(event.task))))
             queries.append(store.prefix_query(SIGNALS, signal_prefix(event.task, event.event), 1))
@@ -212,7 +214,10 @@ class Waits:
     def _start_child(
         self, request: WatchStep, key: str, step: StepRecord, child_or_signals: QueryResult | None
     ) -> bool:
-        """Start or replay the child of a step, and return True. Return False as `_start_step` returns None."""
+        """Start or replay the child of a step, and return True.
+
+        Return False if the request has already been answered, or has to wait for another query.
+        """
         if step.child and child_or_signals is None:
             self.watch(request, step.child)
             return False

@@ -41,6 +41,7 @@ class Watchers:
     def add(self, request: WatchStep, wake_us: int | None) -> None:
         """Hold a request until its step ends or `wake_us` comes."""
         name = request.wait.name
+        # The child has been started by now, so its arguments need not stay in memory.
         request.child = None
         watcher = self._by_task.setdefault(request.task, {}).setdefault(name, Watcher([], wake_us))
         watcher.requests.append(request)

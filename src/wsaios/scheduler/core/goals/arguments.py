@@ -39,7 +39,8 @@ class Binder:
         `first` says that the action is the first of its strategy, and so has no previous result to take values from.
         """
         unbound = self.unbound(spec, params)
-        # A previous result can be a template's one unbound argument. For a goal's own strategy it may have any fields.
+        # `_state` is set only for templates. There, the previous result is trusted to fill one argument at most. In a
+        # goal's own strategy, it may have a field for each.
         is_ambiguous = self._state is not None and len(unbound) > 1
         return unbound if first or is_ambiguous else []
 

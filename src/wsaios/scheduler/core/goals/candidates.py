@@ -18,6 +18,9 @@ from wsaios.scheduler.core.triggers.plans import PlanCache
 class Candidates:
     """Checks strategies against the registered handlers, the published workflows and the verdict of the rules.
 
+    The *verdict* is what the rules say about one goal: they may propose, forbid or rank actions, and *narrow* a
+    parameter to fewer values.
+
     Attributes:
         feasible: The strategies that passed, with narrowed parameters, highest rank first.
         notes: What the rules did, and why each other strategy was left out.
@@ -68,6 +71,7 @@ class Candidates:
     def add_proposed(self) -> None:
         """Offer each registered action that the rules propose as a strategy."""
         for action in self.verdict.proposed:
+            # An `implicit` handler is registered only because a workflow or a trigger names it.
             if action in self._handlers and not self._handlers[action].implicit:
                 self.notes.append(f"the rules propose {action}")
                 self.add(strategy_of({"actions": [action]}, action), own=False)

@@ -96,6 +96,7 @@ class Decisions:
             tracked.store(self._table.commit)
 
     def _verdict(self, tracked: TrackedGoal) -> Verdict:
+        """Ask the rules about a goal. Those that fired at its last decision too emit no event again."""
         components = self._components
         return components.rules.advise(
             tracked.facts(),
@@ -176,6 +177,7 @@ class Decisions:
             params=params,
             before=tracked.progress.value,
         )
+        # A plan keeps its results only under the variables that are listed here.
         inputs: dict[str, Any] = {name: {} for name in ("result", "results") if name in metric.inputs}
         if tracked.progress.unmeasured and not inputs:
             # The warning about a metric without a value names what the result contains.
@@ -213,4 +215,5 @@ def _confirmation_trial(
 
 
 def _only_values(strategy: Strategy) -> dict[str, Any]:
+    """Return the parameters of a strategy that has only one value for each."""
     return {name: dimension.at(0) for name, dimension in strategy.space.items()}

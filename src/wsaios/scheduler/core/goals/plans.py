@@ -183,6 +183,7 @@ class Plans:
             self._runs.cancel(plan.run, reason)
         else:
             self._control.act(Act(None, "cancel", Scope("task", plan.task), reason))
+        # This also cancels whatever the cycle's tasks have started.
         self._table.lineages.cancelled[plan.account] = plan.begun_us
         plan.cycle.seconds = (self._table.now_us - plan.begun_us) / 1e6
         self._end(plan, reason)
@@ -257,6 +258,7 @@ class Plans:
             why = outcome.failure or outcome.body.reason
             self._end(plan, f"{action} {State(outcome.state).word}" + (f": {why}" if why else ""))
             return
+        # The action has succeeded, so an outage that it met on the way has not spoiled the cycle.
         plan.cycle.interruption = None
         self.binder(own=plan.own).remember(action, plan.bound)
         plan.at += 1

@@ -57,7 +57,7 @@ class Shares:
             holders.pop(goal, None)
 
     def charge(self, goal: Goal, seconds: float) -> None:
-        """Add the run time of a cycle to a goal's account."""
+        """Add the run time of a cycle to the time per share that a goal has used."""
         time_per_share = max(seconds, _MIN_CHARGE_S) / share_of(goal)
         self._time_per_share[goal.id] = self._time_per_share.get(goal.id, 0.0) + time_per_share
 

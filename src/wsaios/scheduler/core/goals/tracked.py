@@ -36,7 +36,7 @@ class TrackedGoal:
         due_us: The earliest start of its next cycle.
         wake_us: When its timer fires, or None.
         mistakes: What the last warning about its strategies said.
-        estimates: What those cycles show about each setting, best first.
+        estimates: What its latest cycles show about each setting, best first.
     """
 
     def __init__(self, goal: Goal, progress: Progress, metric: Metric) -> None:
@@ -90,6 +90,7 @@ class TrackedGoal:
         """Read the metric again, if it depends on the state."""
         progress = self.progress
         metric = self.metric
+        # A metric that also reads a cycle's results has no value until a cycle has stored them in `progress.inputs`.
         if metric.paths and (progress.inputs or not metric.inputs):
             progress.value, _ = metric.read(progress.inputs)
             if progress.baseline is None:
@@ -136,6 +137,7 @@ class TrackedGoal:
         commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
         if cycle.number > CYCLES_KEPT:
             commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number - CYCLES_KEPT), None))
+        # The stored record has these two. The copy in memory does not need them.
         cycle.evidence = []
         cycle.notes = []
         self.store(commit)
@@ -183,6 +185,7 @@ class TrackedGoal:
         actions = setting["actions"]
         proposed = self.progress.proposed
         is_plain_action = len(actions) == 1 and not setting["params"]
+        # `proposed` is None if the proposals have not been recorded, so any such action may have been one.
         if not offered or (is_plain_action and (proposed is None or actions[0] in proposed)):
             return True
         work = (actions, setting["workflow"])

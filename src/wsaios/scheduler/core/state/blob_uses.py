@@ -17,6 +17,7 @@ def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
 
     Also move each model result that exceeds the payload limit into a blob, and leave a reference in its place.
     """
+    # Arguments can refer to a blob only if they contain this mark, which is cheap to look for.
     mark = blobs.MARK
     if payloads_with_blobs := [payload for payload in commit.payloads if mark in payload.data]:
         shard_of = {task.id: task.shard for task in commit.accepted}

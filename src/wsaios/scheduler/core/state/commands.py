@@ -49,6 +49,7 @@ class Commands:
         self._followed_work = frozenset[str]()
         self._followed_runs = frozenset[str]()
         # A batch of ``batch run`` has no record if an earlier release started it, or if it used a running scheduler.
+        # It can still be recognised by the path of its output file, which its metadata has under "out".
         self._file_batches = {batch.id for batch in table.batches.values() if "out" in batch.meta}
 
     @property
@@ -113,7 +114,15 @@ class Commands:
             self._table.commit.facts.append((COMMANDS, name, None))
 
     def why_waiting(self, shard: Shard) -> WaitReason | None:
-        """Return why a shard's tasks may not start here, or None if they may."""
+        """Return why a shard's tasks may not start here, or None if they may.
+
+        Besides interrupted work, what waits depends on the kind of scheduler:
+
+        - Without a restriction, it is no command's. A command's work waits if that had another model or server.
+        - With a restriction, it is a command's. All work waits that no command follows.
+        - With a restriction that has `queued`, as for ``workflow run``, it also runs the work of clients and triggers.
+          Only the work that another command has left behind waits.
+        """
         restriction = self.restriction
         if restriction is None and not self.work:
             return None
@@ -126,13 +135,15 @@ class Commands:
         if restriction is None:
             reasons = (self._reason_if_other_model(name, shard.handler) for name in recorded)
             return next(filter(None, reasons), None)
-        # With `queued`, a command's scheduler also runs the work of clients, but not that of other commands.
         if not restriction.queued:
             return WaitReason(_RESTRICTED) if self._followed_runs.isdisjoint(above) else None
         return self._reason_if_left_behind(shard, recorded) if self._followed_work.isdisjoint(above) else None
 
     def report(self, wait: WaitReason) -> None:
-        """Store why work waits, and log it unless that is expected."""
+        """Store why work waits, and log it once.
+
+        A command's scheduler does not log it, because there it is normal that the work of other commands waits.
+        """
         work = self.work.get(wait.work)
         if work is not None and not work.waits:
             self._store(wait.work, CommandWork(work.models, waits=wait.reason))

@@ -26,6 +26,7 @@ class FullQuotas:
         quota = next((limiter for limiter in limiters if limiter.of_tenant), None)
         if quota is None or quota.running < quota.most:
             return None
+        # If only model calls fill the quota, it is simply busy. Other tasks may be waiting for this very request.
         handlers = sorted(handler for handler in quota.running_handlers() if not handler.startswith(MODEL))
         if not handlers:
             return None

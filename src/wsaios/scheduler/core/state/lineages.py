@@ -60,7 +60,8 @@ class Lineages:
         new_marks: By name, the `Lineage.spared_from` that some work and its descendants have yet to get. An empty mark
             continues them.
         new_joins: For each new join of work that may be spared, the lineage below the joining task and the work's name.
-        unchecked: The new or replayed tasks and batches that `SparedWork` has yet to check. The flag is True if new.
+        unchecked: The new or replayed tasks and batches that `SparedWork` has yet to check, because they must call no
+            model if they are marked. Each comes with True if it is new.
         admitted: The ids of the shards that have got new tasks under a cap, which `AccountChain` has yet to check.
     """
 
@@ -207,6 +208,7 @@ class Lineages:
             if task.body.lineage is None:
                 continue
             flags = task.body.flags | Flag.FOLLOW_UP
+            # Unrelated work relies on this task too, so it may still call models if it is spared.
             if not joiner.spared_from and set(joiner.above).isdisjoint(task.body.lineage.above):
                 flags |= Flag.SHARED
             if flags != task.body.flags:
@@ -216,6 +218,7 @@ class Lineages:
     def note_outage(self, task: Task) -> None:
         """Note that an attempt of a task has failed because a service was down or overloaded."""
         above = self.of(task).above
+        # The lineage of a goal's work begins with the goal and its cycle.
         if len(above) > 1 and kind_of(above[0]) == "goal":
             _, cycle_account, *_ = above
             self._listener.outage_in_cycle(cycle_account)

@@ -86,6 +86,7 @@ class OrderQueues:
             number = table.ids.one(table.now_us)
             table.id_high = max(table.id_high, number)
             turn.position = f"{number:019d}"
+        # The wait for the turn counts as one more dependency.
         turn.waits = True
         body.dependencies_left += 1
         self._write_entry(turn.entry_key(queue_name(tenant, turn.key)), task_id)
@@ -107,7 +108,8 @@ class OrderQueues:
         # A client that cancels a task while no scheduler runs does not know whether a worker still has a call of it.
         was_interrupted = task.state == State.CANCELLED and previous_state == State.RUNNING
         may_have_call = was_interrupted or body.flags & Flag.OUTLIVED
-        # `settle` releases the turn in this same commit if no call is left, so the fact is rarely stored.
+        # Any `outliving` call, one that runs on after its attempt, may be of work below this task. `settle` finds that
+        # out, and releases the turn in this same commit if no call is left, so the fact is rarely stored.
         if has_open_steps or may_have_call or self._lineages.outliving:
             calls = [(task.id, previous_fence)] if was_interrupted else []
             self._kept_turns[task.id] = KeptTurn(entry_key, has_open_steps, calls)
