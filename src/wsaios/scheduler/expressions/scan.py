@@ -73,7 +73,8 @@ class Pick(msgspec.Struct):
     """A subexpression that needs only one lookup in a context value.
 
     It is an index such as ``input.x[index]``, a size (`is_size`), or a membership test such as ``item.id in input.x``
-    (`is_membership`).
+    (`is_membership`). `indexing.py` evaluates picks in Python, so that a large value need not be converted for the
+    library just to read one part of it.
 
     Attributes:
         path: The path of the context value.
@@ -354,7 +355,11 @@ class _Scanner:
         self._push_frame(self._current_macro, None)
 
     def _pick_before_bracket(self) -> Pick | None:
-        """Return the pick for the current bracket if it follows a context value or another pick."""
+        """Return the pick that the index in the current ``[`` belongs to, or None if there is none.
+
+        In ``input.x[i].y[j]``, the first bracket begins a pick, and the second continues it with the name ``y``.
+        """
+        # A pick is outside macros, and its bracket comes directly after a path.
         if self._current_macro >= 0 or self._path_end != self._index or self._context_value is None:
             return None
         if self._context_value.end == self._index:
@@ -414,6 +419,8 @@ class _Scanner:
                 self._tokens[self._index + step].kind for step in (-1, 1)
             }
             counts.literal_count += text == ","
+        # A dot continues the chain. So would the `?` of an optional field, `a.?b`, but the library rejects that syntax.
+        # After the `?` of a conditional, the next operand resets `_root` itself.
         if text not in {".", "?"} or kind != "sign":
             self._root = None
 
@@ -423,5 +430,6 @@ class _Scanner:
             return
         kind, text, _ = self._tokens[min(self._index + 2, len(self._tokens) - 1)]
         self._scan.macros[self._current_macro].patterns.append(text)
+        # A pattern's cost is estimated from its text, and a repetition such as `a{999}` costs far more than its length.
         if kind != "text" or len(text) > MAX_PATTERN or "{" in text:
             self._scan.hard_patterns.append(position)

@@ -1,7 +1,10 @@
 """Accounting of the lane slots, concurrency keys and limits that running calls hold.
 
-A call that waits can *release* its slot for other work, and keeps the rest of its reservation. A slot that is *lent* is
-released only for the calls of models. `Reservation.released_for` has the reasons, as bit flags from `values.py`.
+A call that waits can *release* its slot for other work, and keeps the rest of its reservation.
+`Reservation.released_for` has the reasons, as bit flags from `values.py`.
+
+A call with `keep_slot` that waits for a model only *lends* its slot: calls of models may use it, but no other task.
+Otherwise such calls could fill the lane, and leave no slot for the model calls that they wait for.
 """
 
 from collections import Counter
@@ -226,6 +229,7 @@ class Slots:
         uncharged_us = reservation.used_us - reservation.charged
         if self.timings.charges_tenants and uncharged_us > 0:
             reservation.charged += uncharged_us
+            # A negative refund adds to the tenant's fair-share charge.
             self.timings.refund(reservation.lane, reservation.shard, -uncharged_us)
 
     def inherit(self, old: "Slots") -> None:
@@ -248,9 +252,8 @@ class Slots:
                 reservation.yield_state.asked_us = None
             if reservation.key:
                 self._acquire_key(reservation)
-        if isinstance(old, Slots):
-            self.limiters.inherit(old.limiters)
-            self.timings.inherit(old.timings)
+        self.limiters.inherit(old.limiters)
+        self.timings.inherit(old.timings)
         self.limiters.recount()
 
     def __iter__(self) -> Iterator[Ref]:

@@ -42,9 +42,10 @@ class _Cause(NamedTuple):
 
     Attributes:
         cancelled: The outermost cancelled work above it.
-        unknown: The ids of the tasks between this work and the nearest cancelled work above it that may have
-            succeeded. Only the ledger knows whether they have. A task that a successful task had joined
-            (`Flag.FOLLOW_UP`) counts as succeeded, so it is listed too, even if it is this work itself.
+        unknown: The ids of the tasks whose success could spare this work; the ledger has their states. They are the
+            tasks between it and the nearest cancelled work above it, except those that are known not to have succeeded.
+            A task with `Flag.FOLLOW_UP`, which a successful task has joined, counts as succeeded. If this work has
+            that flag, it is listed too.
         is_routine: Whether all cancelled work above it was only replaced by a trigger's next firing.
     """
 
@@ -274,10 +275,12 @@ class Cancellations:
         Two kinds of follow-ups may still call models, and get no mark: those of a routine cancellation, and those that
         unrelated work has joined too.
         """
+        # A task can only be a follow-up if `unknown` lists a task that may have succeeded.
         if cause.is_routine and cause.unknown:
             return
         if not self._shared_tasks.isdisjoint(cause.unknown):
             self._table.lineages.mark(task, "")
+        # The mark names the outermost cancelled work, so replace only a mark that names work further down.
         elif not lineage.spared_from or lineage.spared_from in lineage.between(cause.cancelled):
             self._table.lineages.mark(task, cause.cancelled)
 
@@ -291,7 +294,8 @@ class Cancellations:
             if cause is None:
                 continue
             if batch.state == BatchState.STAGING and cause.unknown and has_model(batch):
-                # Its submitter may be spared, and learns the reason only if the upload can finish.
+                # Its submitter may be spared and still be uploading rows. Discarding the batch would fail that upload
+                # without saying why. With a mark, the batch is cancelled once it is sealed, and has the reason.
                 self._table.lineages.mark_batch(batch, cause.cancelled)
             elif PARENT not in batch.meta:
                 self._cancel_batch(batch, cause)

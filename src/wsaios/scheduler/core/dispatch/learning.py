@@ -37,8 +37,8 @@ def learn_limits(table: TaskTable, events: Sequence[Event], failures: ProviderFa
         if reservation is None:
             continue
         if ended.cause == Cause.OVERLOAD and not ended.retry_after_s and failures.is_screening(reservation.shard):
-            # A screening begins when the model has answered a probe. So the cause is more likely this row than the
-            # server's capacity.
+            # A *screening* looks for the bad rows of a batch whose rows keep failing although its model has answered a
+            # probe. So the cause is more likely this row than the server's capacity.
             continue
         if ref in failed:
             _learn_from_failure(table, reservation, ended, failed)

@@ -3,6 +3,9 @@
 Each commit that changes a queue also asks for its first task, which then gets the turn; see docs/adr/0073.
 
 A finished task *keeps* the turn while some of its code may still run, so that the next task does not overlap with it.
+
+That includes a durable function that has ended with *open steps*: its children have yet to be cancelled. If it was
+cancelled while suspended, it may also need a *clean-up*, a new task that runs code such as its ``finally`` blocks.
 """
 
 from collections.abc import Iterable, Mapping
@@ -30,7 +33,7 @@ class KeptTurn(msgspec.Struct):
     That is a call which was cancelled or has timed out, of the task itself or of work that it has started.
 
     Attributes:
-        has_open_steps: Its children have yet to be cancelled, and its clean-up has yet to be submitted.
+        has_open_steps: It is a durable function with open steps. Its clean-up, if any, has yet to be submitted.
         calls: The attempts that kept the turn when it was stored. A new leader adopts those that workers still run.
         below: The tasks below it that have open steps themselves, or that clean up after such a task.
         entry_key: The key of the task's record in its queue.
@@ -103,13 +106,16 @@ class OrderQueues:
             body.dependencies_left -= 1
             self._write_entry(entry_key, None)
             return
+        # Only a function that has waited can have left children or waits behind. Assume that it has, until
+        # `steps_closed` is called.
         has_open_steps = body.durable is not None and body.durable.has_waited
         previous_state, _, previous_fence, _ = body.history[-2]
         # A client that cancels a task while no scheduler runs does not know whether a worker still has a call of it.
         was_interrupted = task.state == State.CANCELLED and previous_state == State.RUNNING
         may_have_call = was_interrupted or body.flags & Flag.OUTLIVED
-        # Any `outliving` call, one that runs on after its attempt, may be of work below this task. `settle` finds that
-        # out, and releases the turn in this same commit if no call is left, so the fact is rarely stored.
+        # `outliving` has the calls of all tasks that still run after a cancellation or a timeout. One of them may
+        # belong to work that this task has started, so keep the turn for now. `settle` checks that before this commit,
+        # and releases the turn if nothing keeps it.
         if has_open_steps or may_have_call or self._lineages.outliving:
             calls = [(task.id, previous_fence)] if was_interrupted else []
             self._kept_turns[task.id] = KeptTurn(entry_key, has_open_steps, calls)

@@ -1,4 +1,8 @@
-"""Batch submission: a batch is opened, staged in chunks, and then either sealed or aborted and deleted."""
+"""Batch submission: a batch is opened, staged in chunks, and then either sealed or aborted and deleted.
+
+A batch *stops* by itself, for example at a cap or in an outage, and `STOP` in its metadata says why. It is *paused* on
+request (`OPERATOR_PAUSE`), or as the result of a stop.
+"""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -99,6 +103,7 @@ class Batches:
         template = build_task(table, new, batch.id)
         body = template.body
         if needs_own_call(table, new.handler, payloads[0]):
+            # `cap` is the largest micro-batch that a row may join, so each row gets a call of its own.
             body.cap = 1
         body.reason = STAGED if template.due_us is None else body.reason
         body.history = [(State.PENDING, table.now_us, 1, body.reason)]
@@ -138,6 +143,8 @@ class Batches:
                 table.executor.resolve(window)
         self._reordering.sealed(batch)
         if LINEAGE in batch.meta:
+            # `SparedWork` cancels the batch if it calls a model and spared work has submitted it. True means that the
+            # batch is new, not replayed.
             table.lineages.unchecked.append((batch, True))
         table.touch_batch(batch)
         table.queue_batch_callback(batch)

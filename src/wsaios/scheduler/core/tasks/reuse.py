@@ -79,7 +79,10 @@ class Reuse:
         self.awaited = AwaitedJobs(table, cycle)
 
     def recover(self) -> None:
-        """Record the answers of the attempts that outlived the previous core, and go on waiting for jobs."""
+        """Mark the rows that still run from the previous core as looked up, and go on waiting for jobs.
+
+        Only a row that is marked so has its answer added to the index when its attempt ends.
+        """
         for task in self._table.tasks.values():
             if task.state == State.RUNNING and self._table.shards[task.shard].batch:
                 task.looked_up = self._first_round
@@ -212,8 +215,9 @@ class Reuse:
             self._table.touch_batch(batch)
 
     def _needs_look_up(self, batch: Batch, task: Task) -> bool:
-        # A row that was cancelled or paused in a job may have its own answer there. It keeps its entry until
-        # `KeptAnswers` has looked for that. `SHOWN` is in the metadata of a batch that has had jobs.
+        # A row with `LEFT_AT_PROVIDER` was cancelled or paused in a job, which may have answered it anyway. A look-up
+        # would replace the row's entry, so there is none until `kept_answers.py` has looked for that answer.
+        # The metadata key `SHOWN` lists a batch's latest jobs. Here it only tells that the batch has had any.
         return task.looked_up != self._round and not (task.body.flags & Flag.LEFT_AT_PROVIDER and SHOWN in batch.meta)
 
     def _request_look_up(self, window: ShardWindow, batch: Batch, spec: HandlerSpec) -> None:
@@ -267,9 +271,11 @@ class Reuse:
         if row.source is None:
             if not (row.job and self.awaited.holds(batch, look_up.definition, task, row.job)):
                 task.looked_up = self._round
+                # This call holds the row back if a new cascade needs it. Held or not, it has no answer to reuse.
                 self._cascades.holds_looked_up(batch, task, row)
         elif task.body.then and not self._has_room(look_up.shard):
             self._shards_with_full_queue.add(task.shard)
+        # If this call holds the row back for a new cascade, the row reuses its answer when it is released.
         elif not self._cascades.holds_looked_up(batch, task, row):
             self._reuse_answer(batch, look_up.shard, task, row)
 

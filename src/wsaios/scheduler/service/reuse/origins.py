@@ -1,7 +1,10 @@
-"""Decide whether an answer came from an endpoint that a model still stands for.
+"""Decide whether a stored answer came from an endpoint that its model still uses, so that it may be reused.
 
-An entry's digest covers all endpoints that its model had at the time. So a request is also looked up under the digests
-of each present endpoint alone, and of every set of endpoints that has included one of them.
+An *entry* of the index of answers records one row's request to a model, and later its answer. It is found by a *digest*
+of the request and of the model's *fingerprint*, which identifies the model's settings and all its endpoints.
+
+The fingerprint changes when an endpoint is added or removed. So a request is also looked up under the fingerprints of
+each present endpoint alone, and of every set of endpoints that has included one of them.
 
 A name such as ``anthropic:NAME`` can be read with or without its prefix. The *other reading* is the same model on the
 same servers, so its answers always count.
@@ -18,9 +21,10 @@ from wsaios.scheduler.service.reuse.digests import ModelScope, Request
 
 
 class Origins:
-    """Makes the entries of some requests to one model, and judges the entries of other batches for them.
+    """Builds the index entries for requests to one model, and decides which entries of other batches may answer them.
 
-    `jobs` has the open jobs whose answers may be waited for, by token, each with the endpoint that has it.
+    `jobs` has the open provider batches whose answers may be waited for, by token, each with the endpoint that has it.
+    `scope.model` is the model's present fingerprint, not its name.
 
     Attributes:
         aliases: For the digest of each entry, its digests under other endpoints, each with their fingerprint.
@@ -36,26 +40,33 @@ class Origins:
         # Each endpoint under the fingerprint that the model would have with that endpoint alone.
         self._endpoint_by_fingerprint = {endpoint.alone: endpoint.id for endpoint in endpoints if endpoint.alone}
         sets = reads.asked(FactsOf(ENDPOINT_SETS)).facts if self._endpoint_by_fingerprint else ()
-        related = {model for model, members in sets if not self._all_endpoints.isdisjoint(members)}
+        related = {fingerprint for fingerprint, members in sets if not self._all_endpoints.isdisjoint(members)}
         self._other_fingerprints = (related | self._endpoint_by_fingerprint.keys()) - {scope.model}
         if scope.serving.other_reading:
             self._other_fingerprints.add(scope.serving.other_reading)
         self.aliases: dict[str, dict[str, str]] = {}
 
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
-        """Return the entry of a row's request, with the occurrence number 0."""
+        """Return the entry of a row's request. Its `occurrence`, the number of equal requests before it, is still 0."""
         entry = self._scope.entry(batch, task, handler, request)
-        self.aliases[entry.digest] = {self._scope.digest(request, model): model for model in self._other_fingerprints}
+        self.aliases[entry.digest] = {
+            self._scope.digest(request, fingerprint): fingerprint for fingerprint in self._other_fingerprints
+        }
         return entry
 
     def offer(self, own: IndexEntry, other: IndexEntry) -> IndexEntry | None:
-        """Return another entry for the same request, with its origin, if its answer may pass for the model's."""
+        """Return `other`, with its origin filled in, if the row of `own` may reuse its answer. Otherwise return None.
+
+        `own` is the entry of the row that is being looked up, and `other` is another batch's for the same request.
+        """
         completion = other.completion
         if completion is None and other.job not in self._jobs:
             return None
         origin = (self._jobs[other.job] if completion is None else completion.origin) or Origin()
+        # A `shared` answer went through the model's cache, so it may be a copy of the answer to an equal request. A row
+        # with an `occurrence` repeats an earlier request of its batch, and needs its own answer if there is no cache.
         if origin.shared and own.occurrence and not self._scope.serving.cache:
-            return None  # without a cache a repeated row needs its own answer, and this may be a copy of the first
+            return None
         is_other_reading = self.aliases[own.digest].get(other.digest) == self._scope.serving.other_reading
         if is_other_reading or (not origin.endpoint and other.digest == own.digest):
             return other

@@ -53,9 +53,10 @@ class TriggerService:
         self._import_handler = import_handler
 
     def want(self, spec: TriggerSpec) -> None:
-        """Import and register the function that a trigger names as MODULE:FUNCTION, unless it is registered.
+        """Make a trigger's handler available: if it is an unregistered MODULE:FUNCTION, import and register it.
 
-        Nothing is imported for a trigger that was declared over the network.
+        `spec.owner` is the tenant that declared the trigger over the network, if any. Nothing is imported for such a
+        trigger, because an import runs code.
 
         Raises:
             UnknownHandler: the function cannot be imported.
@@ -121,6 +122,9 @@ class TriggerService:
         audit_records: Sequence[RecordChange] = (),
     ) -> int:
         """Send an event to all existing triggers and return its number. The work it starts is committed with it.
+
+        `token` is the client's idempotency key for the event. `again` says that the request may be a resend, so the
+        ledger is checked for that key first. If it is found, the earlier event's number is returned and none is sent.
 
         Raises:
             InvalidInput: the name is empty, or the data is not JSON or is too large.
