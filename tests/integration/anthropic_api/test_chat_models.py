@@ -98,6 +98,19 @@ def test_a_named_tool_is_the_only_one_that_the_server_gets(sent):
     assert (body["tools"], body["tool_choice"], body["parallel_tool_calls"]) == ([FUNCTION], "required", False)
 
 
+@pytest.mark.parametrize("model, choice, streamed", [("gpt", "any", False), ("routed", "none", True)])
+def test_an_ignored_tool_choice_is_logged_once(server, client, provider, model, choice, streamed):
+    answers = [{"tool_calls": [call(0, "{}", "a")]}, {"content": "No."}]
+    obedient, disobedient = answers if choice == "any" else reversed(answers)
+
+    def warnings_after(message):
+        answer_with(provider, message)
+        ask(client, streamed=streamed, model=model, tools=[WEATHER], tool_choice={"type": choice})
+        return sum("ignored the tool_choice" in line and model in line for line in server.output.splitlines())
+
+    assert [warnings_after(message) for message in (obedient, disobedient, disobedient)] == [0, 1, 1]
+
+
 def test_a_schema_becomes_the_response_format(sent):
     wanted = {"type": "json_schema", "schema": CITY}
     for fields in ({"output_config": {"format": wanted}}, {"output_format": wanted}):

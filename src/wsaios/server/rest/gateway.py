@@ -113,6 +113,7 @@ class Gateway:
         models_listed_last: The names of the models that ``/v1/models`` lists after all others.
         body_bytes: The size of the JSON bodies that are in memory, by tenant.
         logged_left_out: The names that the log has given as left out of requests to ``/v1/messages``.
+        logged_ignoring_tool_choice: The models of which the log has said that they ignore such a request's choice.
         model_bytes: The limit on a request to a model.
         openai: The files and batches of the OpenAI API. Routes must pass it the caller's tenant.
     """
@@ -143,5 +144,6 @@ class Gateway:
     model_bytes: int = MODEL_BYTES
     body_bytes: Counter[str] = field(default_factory=Counter)
     logged_left_out: set[str] = field(default_factory=set)
+    logged_ignoring_tool_choice: set[str] = field(default_factory=set)
     waits: Waits = field(default_factory=Waits)
     protocols: Protocols = field(default_factory=Protocols)

@@ -1,6 +1,6 @@
 """Build a message of the Messages API, and the events of its stream, from a chat response or its chunks."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -38,12 +38,13 @@ class TranslatedAnswer:
     """One answer of a chat model. `unique` goes into its ids. Its methods raise `UnusableAnswer`.
 
     Tool calls are held until the end, because their pieces may alternate, and blocks must follow each other.
+    `on_end` gets the message's stop reason.
 
     Attributes:
         message: The whole message, after `end`.
     """
 
-    def __init__(self, model: str, unique: str, stop_sequences: Sequence[str]) -> None:
+    def __init__(self, model: str, unique: str, stop_sequences: Sequence[str], on_end: Callable[[str], None]) -> None:
         self.message: dict[str, Any] = {
             "id": f"msg_{unique}",
             "type": "message",
@@ -56,6 +57,7 @@ class TranslatedAnswer:
         }
         self._unique = unique
         self._stop_sequences = stop_sequences
+        self._on_end = on_end
         self._events = [start_event(self.message)]
         self._new_parts = NewParts()
         self._splitter = ThinkingSplitter()
@@ -93,6 +95,7 @@ class TranslatedAnswer:
             self.message["stop_reason"] = "stop_sequence"
         else:
             self.message |= {"stop_reason": _STOP_REASONS[ending], "stop_sequence": None}
+        self._on_end(self.message["stop_reason"])
         return self._take_events() + ending_events(self.message)
 
     def _take_events(self) -> list[Event]:

@@ -1,6 +1,7 @@
 """The routes of Anthropic's Messages API."""
 
 import secrets
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -33,6 +34,8 @@ _JSON: Final = "application/json"
 _PRODUCES: Final = {_JSON: dict[str, Any]} | event_stream.PRODUCES
 _MAX_LOGGED_NAMES: Final = 500
 _MAX_NAME_CHARS: Final = 80
+_EXCLUDED_STOP_REASONS: Final = {"required": "end_turn", "none": "tool_use"}
+"""For a chat's ``tool_choice``, the stop reason that shows that the server has ignored it."""
 
 
 class TokenCount(msgspec.Struct):
@@ -56,7 +59,8 @@ async def anthropic_create_message(call: Call, body: dict[str, Any]) -> Response
     if request.is_native:
         answer = NativeAnswer(body["model"])
     else:
-        answer = TranslatedAnswer(body["model"], secrets.token_hex(12), request.body.get("stop", ()))
+        on_end = partial(_log_ignored_tool_choice, call, body["model"], request.body.get("tool_choice", "auto"))
+        answer = TranslatedAnswer(body["model"], secrets.token_hex(12), request.body.get("stop", ()), on_end)
     response = await answer_online(call, online, MessagesFormat(answer))
     if response.status_code != HTTPStatus.OK:
         return translated_error(response)
@@ -98,3 +102,13 @@ def _log_left_out(call: Call, request: ChatRequest) -> None:
             logged.add(shown)
             message = "a part of a request to /v1/messages is left out, because the model cannot be given it"
             call.gateway.log.warning(message, left_out=shown, model=request.body["model"])
+
+
+def _log_ignored_tool_choice(call: Call, model: str, tool_choice: str, stop_reason: str) -> None:
+    """Warn once for each model. The caller still gets the answer, which is paid for and has its true stop reason."""
+    logged = call.gateway.logged_ignoring_tool_choice
+    is_ignored = stop_reason == _EXCLUDED_STOP_REASONS.get(tool_choice)
+    if is_ignored and model not in logged and len(logged) < _MAX_LOGGED_NAMES:
+        logged.add(model)
+        message = "the model's server has ignored the tool_choice of a request to /v1/messages; use one that obeys it"
+        call.gateway.log.warning(message, model=model, stop_reason=stop_reason)
