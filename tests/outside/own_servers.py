@@ -10,6 +10,7 @@ import httpx
 from tests.outside import servers
 from tests.outside.recorder import recording
 from tests.outside.servers import MODEL
+from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 QUESTION = {"role": "user", "content": "My lamp broke."}
@@ -49,7 +50,8 @@ class Checks:
         self._chat([QUESTION]).raise_for_status()
 
     def context_window_is_listed(self):
-        assert self._http.get("/models/chat").json()["context_length"] == 4096
+        # The gateway waits only one second for the server's answer, and asks again later.
+        assert until(lambda: self._http.get("/models/chat").json().get("context_length")) == 4096
 
     def hosted_tool_leaves_the_others(self):
         response = self._respond([QUESTION], tools=[EDIT, WEB_SEARCH])
@@ -118,7 +120,7 @@ def own_server_problems(name, folder, url):
         for check in _CHECKS[name]:
             try:
                 check(checks)
-            except (AssertionError, LookupError, httpx.HTTPError):
+            except (AssertionError, LookupError, TimeoutError, httpx.HTTPError):
                 problems.append(f"{check.__name__} fails:\n{traceback.format_exc()}")
     print(f"  reranking and corrections: {len(_CHECKS[name]) - len(problems)} of {len(_CHECKS[name])} pass", flush=True)
     return problems

@@ -82,8 +82,9 @@ def test_a_key_that_fills_in_flight_is_named_and_the_backlog_stays_in_kafka(kafk
     source.send(*(("hot", {"n": n, "gate": "open"}) for n in range(10)))
     with source.served() as served:
         until(source.doctor, lambda report: "hint: [kafka.jobs]: the Kafka key 'hot' fills all 3" in report)
+        # The key is reported when its records are read, before their submissions are committed.
+        until(lambda: metric(served, "records_total", "accepted"), lambda accepted: accepted == 3)
         assert [metric(served, "unfinished"), metric(served, "lag")] == [3, 10]
-        assert metric(served, "records_total", "accepted") == 3
         (tmp_path / "open").touch()
         assert source.numbers(10) == list(range(10))
         until(lambda: metric(served, "lag") == 0)

@@ -8,6 +8,7 @@ from tests.integration.openai_api.chat_requests import ENV
 from tests.integration.openai_api.own_server import NO_IMAGES, OwnServer
 from tests.integration.openai_api.responses_requests import TOOL, both_ways, respond
 from tests.integration.service.helpers import ok
+from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios.config.health import HealthConfig
@@ -131,7 +132,13 @@ def test_a_chat_with_an_image_goes_on_to_the_endpoint_that_sees(gateway):
 
 
 def test_models_show_the_context_window_of_their_servers_or_their_settings(gateway, provider):
-    listed = {model["id"]: model for model in ok(gateway.get("/models"))["data"]}
+    def list_models():
+        return {model["id"]: model for model in ok(gateway.get("/models"))["data"]}
+
+    # The gateway waits only one second for a server's answer, and asks again later.
+    listed = until(
+        list_models, lambda models: all("context_length" in models[name] for name in ("llama", "vllm", "both"))
+    )
     windows = {name: model["context_length"] for name, model in listed.items() if "context_length" in model}
     assert windows == {"llama": 2048, "vllm": 32768, "both": 2048, "declared": 1000}
     assert listed["vllm"]["max_model_len"] == 32768

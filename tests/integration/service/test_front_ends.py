@@ -250,7 +250,7 @@ def test_a_front_end_that_dies_is_replaced(tmp_path):
         until(lambda: all(map(has_ended, killed)))
         assert finished(server.http, f"/tasks/{submit(server.http, 'add', {'a': 1})}")["result"] == 2
         until(server.front_end_processes, lambda running: len(running) == 2)
-        assert server.output.count("a front end has ended, and is replaced") == 2
+        until(lambda: server.output, lambda output: output.count("a front end has ended, and is replaced") == 2)
         assert ok(server.http.get(f"{server.url}/readyz")) == {"role": "owner"}
 
 
