@@ -94,7 +94,7 @@ async def test_a_micro_batch_that_timed_out_is_halved_although_that_commit_faile
     scheduler = Scheduler(url, lanes={"default": 1})
     calls: list[list[int]] = []
 
-    @scheduler.handler("rows", batch_size=4, max_wait_s=0.05, timeout_s=1.0, max_attempts=1)
+    @scheduler.handler("rows", batch_size=4, max_wait_s=1.0, timeout_s=1.0, max_attempts=1)
     async def rows(given: list[dict[str, int]]) -> list[int]:
         calls.append([row["n"] for row in given])
         if calls[-1][0] == 0 and len(given) > 1:
