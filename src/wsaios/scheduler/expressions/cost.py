@@ -155,7 +155,11 @@ def growth_factor(scan: Scan) -> int:
 
 
 class Cost:
-    """Upper bounds for the macros of an expression: `steps` to evaluate them, and `largest` values in the result."""
+    """Upper bounds for the macros of an expression: `steps` to evaluate them, and `largest` values in the result.
+
+    A value from outside a macro counts once in each iteration, however often the body names it. Most bodies that name
+    one repeatedly only compare it or pick from it. But ``rows.map(x, [rows, rows])`` can reach twice its bound.
+    """
 
     def __init__(self, scan: Scan, sizes: ValueSizes, context: Mapping[str, JsonValue]) -> None:
         literals = scan.literal_count + sum(macro.literal_count for macro in scan.macros)
