@@ -1,5 +1,6 @@
 """A quota's estimate counts work once, however a measurement and a submission overlap."""
 
+import asyncio
 from types import SimpleNamespace
 
 import pytest
@@ -54,3 +55,26 @@ async def test_a_slow_measurement_is_repeated_in_the_background_while_there_is_r
     await meter.keep_fresh(3600)
     with pytest.raises(QuotaExceeded):
         await meter.reserve(0)
+
+
+@pytest.mark.parametrize("first_caller_leaves", [False, True])
+async def test_requests_that_wait_for_a_measurement_go_on_together_within_the_quota(monkeypatch, first_caller_leaves):
+    clock = SimpleNamespace(now_s=0.0, monotonic=lambda: clock.now_s)
+    monkeypatch.setattr("wsaios.server.access.meter.time", clock)
+    may_answer = asyncio.Event()
+
+    async def measure():
+        await may_answer.wait()
+        clock.now_s += 0.01
+        return 40, 1.0
+
+    meter = Meter("a", BYTES, 100, measure)
+    first, *requests = [asyncio.create_task(meter.reserve(amount)) for amount in [0] + [1] * 200]
+    await asyncio.sleep(0)
+    if first_caller_leaves:
+        first.cancel()
+    may_answer.set()
+    for _ in range(4):
+        await asyncio.sleep(0)
+    assert all(request.done() for request in requests)
+    assert [isinstance(request.exception(), QuotaExceeded) for request in requests] == [False] * 60 + [True] * 140
