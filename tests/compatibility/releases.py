@@ -17,6 +17,7 @@ COMMITS = {
     "0.6.0": "26e54832",
     "0.7.0": "ebdf55f3",
     "0.8.0": "3cda8f8b",
+    "0.9.0": "ed539c30",
 }
 PREVIOUS = list(COMMITS)[-1]
 
