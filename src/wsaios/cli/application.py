@@ -20,6 +20,7 @@ COMMANDS: Final = {
     "trigger": "trigger.commands:trigger",
     "goal": "goal.commands:goal",
     "state": "state:state",
+    "rule": "goal.rules:rule",
     "ledger": "ledger:ledger_app",
     "work": "work:work",
     "serve": "serve:serve",
@@ -54,7 +55,7 @@ Run each row of a file through a model:
 class _Root(GroupedCommands):
     groups: ClassVar[Groups] = {
         "Run files and models": ("batch", "compare", "model", "usage"),
-        "Run tasks and workflows": ("task", "workflow", "trigger", "emit", "goal", "state"),
+        "Run tasks and workflows": ("task", "workflow", "trigger", "emit", "goal", "state", "rule"),
         "Start a scheduler or workers": ("work", "serve", "worker", "cluster"),
         "Configure": ("config", "limit", "policy", "key", "plugin"),
         "Monitor and maintain": ("doctor", "ledger", "alert", "audit", "anomalies"),

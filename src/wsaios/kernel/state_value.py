@@ -30,6 +30,14 @@ class StateValue(msgspec.Struct, frozen=True):
     version: int
 
 
+class StateKey(msgspec.Struct, frozen=True):
+    """A key at which a value was set. `preview` is the value's JSON; if that is long, it is cut and ends in "…"."""
+
+    key: str
+    version: int
+    preview: str
+
+
 class StateChange(msgspec.Struct, frozen=True):
     """One entry in the history of a state key. A deletion has version 0."""
 

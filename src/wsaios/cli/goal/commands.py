@@ -32,14 +32,17 @@ goal.command("add")(command_of(_add, AddOptions, "add"))
 
 @goal.command("list")
 def list_goals(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """List all goals."""
-    from wsaios.cli.goal.views import goal_lines
+    """List all goals, and say on standard error what holds any of them back."""
+    from wsaios.cli.goal.views import goal_lines, obstacle_lines
 
     with open_client(ledger, as_json=as_json) as client:
+        goals = client.goals.all()
         if as_json:
-            print_json(client.goals.all())
-        else:
-            print_lines(goal_lines(client.goals.all()))
+            print_json(goals)
+            return
+        print_lines(goal_lines(goals))
+        for line in obstacle_lines(goals):
+            typer.echo(line, err=True)
 
 
 @goal.command()

@@ -9,7 +9,7 @@ import msgspec
 from wsaios.cli.terminal.output import fields, printable, table
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalOptions, GoalView
-from wsaios.kernel.goals.settings import TriedSetting, TriedSettings
+from wsaios.kernel.goals.settings import ObservedMean, TriedParameter, TriedSetting, TriedSettings
 from wsaios.kernel.goals.space import name_of
 from wsaios.kernel.usage import format_cost
 from wsaios.kernel.views import amount, moment
@@ -19,6 +19,7 @@ _HEIGHT: Final = 8
 _MIN_POINTS: Final = 2
 _MAX_VALUE_CHARS: Final = 60
 _MAX_SETTINGS: Final = 20
+_MAX_VALUES: Final = 20
 
 
 def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
@@ -40,6 +41,16 @@ def goal_lines(goals: Iterable[GoalView]) -> Iterator[str]:
     )
 
 
+def obstacle_lines(goals: Iterable[GoalView]) -> Iterator[str]:
+    """Yield a line for each goal that something holds back."""
+    for goal in goals:
+        obstacles = [goal["reason"]] if goal["reason"] else []
+        if goal["state"] == "active":
+            obstacles += [restriction for restriction in goal.get("held_by", ()) if restriction not in goal["reason"]]
+        if obstacles:
+            yield printable(f"{goal['id']}: {'; '.join(obstacles)}")
+
+
 def goal_fields(goal: GoalView) -> Iterator[str]:
     """Yield the fields of one goal."""
     best = goal["best"]
@@ -52,6 +63,7 @@ def goal_fields(goal: GoalView) -> Iterator[str]:
             ("description", goal["desc"]),
             ("state", goal["state"]),
             ("reason", goal["reason"]),
+            *(("held back", restriction) for restriction in goal.get("held_by", ())),
             ("tenant", goal["tenant"]),
             ("priority", f"{goal['priority']}, weight {goal['weight']:g}"),
             ("metric", goal["metric"] and f"{goal['metric']}, {goal['direction']}{target}"),
@@ -67,9 +79,10 @@ def goal_fields(goal: GoalView) -> Iterator[str]:
 
 
 def setting_lines(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
-    """Yield a table of the best settings, and what else the user should know about the search."""
+    """Yield tables of the parameters and the best settings, and what else the user should know about the search."""
     if not tried.settings:
         return
+    yield from _parameter_lines(tried.parameters)
     yield ""
     header = ("trials", "failed", "interrupted", "mean score", "mean cost", "setting")
     yield from table(header, [_setting_row(setting) for setting in tried.settings[:_MAX_SETTINGS]])
@@ -79,7 +92,28 @@ def setting_lines(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
         yield "Cycles that an outage or the budget has interrupted do not count as trials."
     if tried.changed_at is not None:
         yield f"A change was noticed at cycle {tried.changed_at}, so earlier cycles no longer count."
+    if tried.cumulative and "cumulative" not in goal["options"]:
+        yield "The metric seems to accumulate, so a score is its change in one cycle. If not, set cumulative=False."
     yield from _notes_on_best(goal, tried)
+
+
+def _parameter_lines(parameters: Sequence[TriedParameter]) -> Iterator[str]:
+    has_several_strategies = len({parameter.strategy for parameter in parameters}) > 1
+    for parameter in parameters:
+        title = f"{parameter.name} of {parameter.strategy}" if has_several_strategies else parameter.name
+        yield ""
+        header = (printable(title), "trials", "observed mean", "95% interval")
+        yield from table(header, [_mean_row(mean) for mean in parameter.values[:_MAX_VALUES]])
+        if len(parameter.values) > _MAX_VALUES:
+            yield f"… {len(parameter.values) - _MAX_VALUES:,} more; --json lists all"
+    if parameters:
+        yield "The search does not choose at random, so other parameters may explain a difference between means."
+
+
+def _mean_row(mean: ObservedMean) -> tuple[object, ...]:
+    value = _parameter(mean.value) if mean.range is None else " to ".join(map(_parameter, mean.range))
+    interval = "-" if mean.interval is None else " to ".join(map(_number, mean.interval))
+    return value, mean.trials, _number(mean.score), interval
 
 
 def _notes_on_best(goal: GoalView, tried: TriedSettings) -> Iterator[str]:

@@ -172,6 +172,7 @@ class Progress(msgspec.Struct, omit_defaults=True):
         unmeasured: How many cycles in a row have run without an error, but left the metric without a value.
         confirmation: The setting that is being confirmed, or has been.
         excluded: Why the rules exclude the best setting; empty if they do not.
+        held_by: What each rule that now restricts the goal's strategies forbids or narrows.
     """
 
     cycles: int = 0
@@ -190,6 +191,7 @@ class Progress(msgspec.Struct, omit_defaults=True):
     unmeasured: int = 0
     confirmation: Confirmation | None = None
     excluded: str = ""
+    held_by: list[str] = []
 
 
 class GoalView(TypedDict):
@@ -198,7 +200,7 @@ class GoalView(TypedDict):
     `options` has those that differ from their defaults. `metric_since` is the number of cycles that ran before its
     metric was set; a scheduler of release 0.5.0 or earlier does not send it. `best_excluded` is present while the
     rules exclude the best setting, and says why. `confirmed` is present once the trials of `confirm` have met the
-    target, and is their mean.
+    target, and is their mean. `held_by` is present while rules restrict its strategies, and names them.
     """
 
     id: str
@@ -220,6 +222,7 @@ class GoalView(TypedDict):
     options: dict[str, Any]
     metric_since: NotRequired[int]
     best_excluded: NotRequired[str]
+    held_by: NotRequired[list[str]]
     confirmed: NotRequired[float]
 
 

@@ -11,6 +11,7 @@ from wsaios.kernel.goals.cycle import Cycle, recent
 from wsaios.kernel.goals.fitness import is_cumulative, score
 from wsaios.kernel.goals.goal import GoalOptions, GoalView
 from wsaios.kernel.goals.interruptions import excused
+from wsaios.kernel.goals.parameters import tried_parameters
 from wsaios.kernel.goals.settings import TriedSetting, TriedSettings
 from wsaios.kernel.goals.space import setting_key
 
@@ -44,29 +45,36 @@ def tried_settings(goal: GoalView, cycles: Iterable[Cycle]) -> TriedSettings:
     settings = {key: _summary(goal, own, left_out, cumulative=cumulative) for key, own in by_setting.items()}
     scored = [_Rated(settings[key], reward) for key, reward in rewards.items() if settings[key].score is not None]
     best = next((rated for rated in scored if rated.setting.is_best), None)
+    trials = [cycle for cycle in window if cycle.number in counted]
+    parameters = tried_parameters(options, _with_scores(trials, cumulative=cumulative))
+    tried = TriedSettings(list(settings.values()), changed_at, parameters=parameters, cumulative=cumulative)
     # A confirmed setting is the best whatever its reward.
     if best is None or "confirmed" in goal:
-        return TriedSettings(list(settings.values()), changed_at)
+        return tried
     scored.sort(key=lambda rated: -options.sign * (rated.setting.score or 0.0))
     better = list(takewhile(lambda rated: rated.setting.score != best.setting.score, scored))
-    return TriedSettings(
-        list(settings.values()),
-        changed_at,
+    return msgspec.structs.replace(
+        tried,
         outweighed=better[0].setting if better and _loses_by_cost(better[0], best, options) else None,
         slower=next((rated.setting for rated in better if _loses_by_time(rated, best, options)), None),
         measured_once=best.setting.trials - best.setting.failed == 1,
     )
 
 
+def _with_scores(trials: Iterable[Cycle], *, cumulative: bool) -> list[tuple[Cycle, float]]:
+    """Return the trials that have a score, each with that score."""
+    return [
+        (cycle, cycle.value - (cycle.before or 0.0) if cumulative else cycle.value)
+        for cycle in trials
+        if cycle.value is not None and not cycle.error
+    ]
+
+
 def _summary(goal: GoalView, cycles: Sequence[Cycle], left_out: set[int], *, cumulative: bool) -> TriedSetting:
     first = cycles[0]
     best = goal["best"]
     trials = [cycle for cycle in cycles if cycle.number not in left_out]
-    scores = [
-        cycle.value - (cycle.before or 0.0) if cumulative else cycle.value
-        for cycle in trials
-        if cycle.value is not None and not cycle.error
-    ]
+    scores = [value for _, value in _with_scores(trials, cumulative=cumulative)]
     setting = first.actions, first.workflow, first.params
     return TriedSetting(
         *setting,

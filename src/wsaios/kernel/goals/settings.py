@@ -30,6 +30,34 @@ class TriedSetting(msgspec.Struct, frozen=True):
     seconds: float | None = None
 
 
+class ObservedMean(msgspec.Struct, frozen=True):
+    """The scores of the trials in which a parameter had one value, or a number in one range.
+
+    The search does not choose at random, so the other parameters may account for a difference between two means.
+
+    Attributes:
+        value: The value, unless there is a `range`.
+        range: The lowest and the highest number. A number at which two ranges meet belongs to the higher one.
+        trials: How many trials have a score.
+        score: Their mean, or None without a trial.
+        interval: The 95 % confidence interval of that mean (Student's t), or None with fewer than two trials.
+    """
+
+    value: Any
+    range: tuple[float, float] | None
+    trials: int
+    score: float | None
+    interval: tuple[float, float] | None
+
+
+class TriedParameter(msgspec.Struct, frozen=True):
+    """The observed means of one parameter. `strategy` names the actions or the workflow that it belongs to."""
+
+    strategy: str
+    name: str
+    values: list[ObservedMean]
+
+
 class TriedSettings(msgspec.Struct, frozen=True):
     """The settings that inform a goal's search.
 
@@ -39,6 +67,8 @@ class TriedSettings(msgspec.Struct, frozen=True):
         outweighed: The setting with the best score, if only the weight of cost keeps it from being the best setting.
         slower: A setting with a better score than the best setting, which has beaten it by its time.
         measured_once: Whether the score of the best setting comes from a single trial.
+        parameters: The same trials, by the values of each parameter.
+        cumulative: Whether the scores are changes of the metric, because it is taken to accumulate.
     """
 
     settings: list[TriedSetting]
@@ -46,3 +76,5 @@ class TriedSettings(msgspec.Struct, frozen=True):
     outweighed: TriedSetting | None = None
     slower: TriedSetting | None = None
     measured_once: bool = False
+    parameters: list[TriedParameter] = []
+    cumulative: bool = False

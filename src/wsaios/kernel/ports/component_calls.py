@@ -1,4 +1,4 @@
-"""Calls of the state's and the relations' methods as JSON, which is how clients and handlers reach them."""
+"""Calls to the state, the relations and the rules as JSON, which is how clients and handlers reach them."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
@@ -7,12 +7,13 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.state_value import StateValue
+from wsaios.kernel.state_value import StateKey, StateValue
 
-Component = Literal["state", "relations"]
+Component = Literal["state", "relations", "rules"]
 _READS: Final = {
-    "state": {"get", "read", "version", "snapshot"},
-    "relations": {"query", "entity", "neighbors", "closure", "paths"},
+    "state": {"get", "read", "version", "snapshot", "list_keys"},
+    "relations": {"query", "entity", "neighbors", "closure", "paths", "of_type", "list_entities", "list_links"},
+    "rules": {"all"},
 }
 _WRITES: Final = {
     "state": {"set", "delete", "update"},
@@ -31,7 +32,7 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
     @property
     def writes(self) -> bool:
         """Whether the method changes the component."""
-        return self.method in _WRITES[self.component]
+        return self.method in _WRITES.get(self.component, ())
 
     @property
     def exists(self) -> bool:
@@ -100,6 +101,10 @@ class StateAccess:
     def snapshot(self) -> dict[str, Any]:
         """Return the whole state."""
         return dict(self._call("snapshot"))
+
+    def list_keys(self, *, prefix: str = "", after: str = "", limit: int = 100) -> list[StateKey]:
+        """Return one page of the keys; see `StateStore.list_keys`."""
+        return msgspec.convert(self._call("list_keys", prefix=prefix, after=after, limit=limit), list[StateKey])
 
     def set(self, key: str, value: object, *, expected_version: int | None = None) -> None:
         """Set the value at `key`; see `StateStore.set`."""

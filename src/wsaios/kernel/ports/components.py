@@ -106,6 +106,9 @@ class Rules(Protocol):
     ) -> Verdict:
         """Return the verdict of all rules on a goal, given its last outcomes, newest first."""
 
+    def effects(self, names: Iterable[str]) -> Mapping[str, Verdict]:
+        """Return what each of these rules does by itself when it fires."""
+
     def forget(self, goal: str) -> None:
         """Drop the results that are cached for the goal with this id."""
 

@@ -1,9 +1,12 @@
 """What the rules read, and the verdict that they return for a goal."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 import msgspec
+
+OnError = Literal["ignore", "fire"]
+"""What a rule does while its condition cannot be evaluated."""
 
 
 class StateReader(Protocol):
@@ -29,6 +32,9 @@ class RelationReader(Protocol):
     def entity(self, eid: str) -> Any:
         """Return an entity's type and attributes, or None."""
 
+    def of_type(self, etype: str) -> Sequence[Any]:
+        """Return the entities of a type, each with its id, type and attributes."""
+
     def closure(self, eid: str) -> Mapping[str, int]:
         """Return the entities that links lead to from `eid`, each with its least number of hops."""
 
@@ -49,6 +55,24 @@ class RuleEvent(msgspec.Struct, frozen=True):
     payload: Any = None
 
 
+class RuleView(msgspec.Struct, frozen=True):
+    """A rule as it was defined, with the results of its latest evaluation for each open goal.
+
+    Attributes:
+        source: The file that defines it; empty if the program does.
+        fires_for: The ids of the goals for which it fires.
+        errors: Why its condition could not be evaluated, by goal id.
+    """
+
+    name: str
+    when: str
+    then: dict[str, Any]
+    on_error: OnError
+    source: str
+    fires_for: list[str]
+    errors: dict[str, str]
+
+
 class Verdict(msgspec.Struct, frozen=True):
     """The combined effect of the rules that fired for a goal.
 
@@ -59,7 +83,7 @@ class Verdict(msgspec.Struct, frozen=True):
         narrowed: The intersection of its narrowings, by parameter. It may leave no value.
         events: The events of the rules that have just begun to fire.
         fired: The names of the rules that fired.
-        errors: Why its condition could not be evaluated, by rule. Such a rule does not fire.
+        errors: Why its condition could not be evaluated, by rule. Such a rule fires only with ``on_error: fire``.
     """
 
     proposed: list[str] = []

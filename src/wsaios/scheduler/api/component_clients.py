@@ -1,4 +1,4 @@
-"""The state and the relations of a scheduler, through any responder. A write is durable when it returns."""
+"""The state, the relations and the rules of a scheduler, through any responder. A write is durable when it returns."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar
@@ -6,7 +6,8 @@ from typing import Any, ClassVar
 import msgspec
 
 from wsaios.kernel.ports.component_calls import Component, call_of
-from wsaios.kernel.state_value import StateValue
+from wsaios.kernel.ports.rules import RuleView
+from wsaios.kernel.state_value import StateKey, StateValue
 from wsaios.scheduler.api.requests import CallComponent, Request
 
 
@@ -42,6 +43,10 @@ class StateClient(_ComponentClient):
     async def snapshot(self) -> dict[str, Any]:
         """Return the whole state."""
         return dict(await self._call("snapshot"))
+
+    async def list_keys(self, *, prefix: str = "", after: str = "", limit: int = 100) -> list[StateKey]:
+        """Return one page of the keys; see `StateStore.list_keys`."""
+        return msgspec.convert(await self._call("list_keys", prefix=prefix, after=after, limit=limit), list[StateKey])
 
     async def set(self, key: str, value: object, *, expected_version: int | None = None) -> None:
         """Set the value at `key`; see `StateStore.set`."""
@@ -96,6 +101,22 @@ class RelationsClient(_ComponentClient):
         """Return entities and links; see `RelationStore.query`."""
         return dict(await self._call("query", eid, ltype))
 
+    async def of_type(self, etype: str) -> list[dict[str, Any]]:
+        """Return all entities of a type, each as ``{"id", "type", "attrs"}``."""
+        return list(await self._call("of_type", etype))
+
+    async def list_entities(
+        self, *, etype: str | None = None, prefix: str = "", after: str = "", limit: int = 100
+    ) -> list[dict[str, Any]]:
+        """Return one page of the entities; see `RelationStore.list_entities`."""
+        return list(await self._call("list_entities", etype=etype, prefix=prefix, after=after, limit=limit))
+
+    async def list_links(
+        self, eid: str | None = None, *, after: int = -1, limit: int = 100
+    ) -> list[tuple[int, dict[str, Any]]]:
+        """Return one page of the links; see `RelationStore.list_links`."""
+        return [(position, link) for position, link in await self._call("list_links", eid, after=after, limit=limit)]
+
     async def neighbors(
         self, eid: str, depth: int = 1, *, ltype: str | None = None, direction: str = "both"
     ) -> dict[str, int]:
@@ -111,3 +132,13 @@ class RelationsClient(_ComponentClient):
     ) -> list[list[str]]:
         """Return the shortest paths from `src` to `dst`; see `RelationStore.paths`."""
         return list(await self._call("paths", src, dst, ltype=ltype, max_depth=max_depth, limit=limit))
+
+
+class RulesClient(_ComponentClient):
+    """Read access to the rules of the scheduler that leads."""
+
+    _component = "rules"
+
+    async def all(self) -> list[RuleView]:
+        """Return the rules, each with the goals for which it fires. There are none while no scheduler is running."""
+        return msgspec.convert(await self._call("all"), list[RuleView])

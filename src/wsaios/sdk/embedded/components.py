@@ -6,6 +6,7 @@ from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
 from wsaios.scheduler.components.state import StateStore
 from wsaios.scheduler.expressions import Cel
+from wsaios.scheduler.expressions.cost import MAX_STEPS
 
 __all__ = ["GoalQueue", "ParamOptimizer", "RelationStore", "RuleEngine", "StateStore"]
 
@@ -14,4 +15,4 @@ class RuleEngine(rules.RuleEngine):
     """Evaluates the built-in rules, and the rules that `add` defines in CEL."""
 
     def __init__(self) -> None:
-        super().__init__(expressions=Cel())
+        super().__init__(expressions=Cel(piece_steps=MAX_STEPS))

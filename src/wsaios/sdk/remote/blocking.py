@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 from wsaios.engines.invoke.result_types import Result_co
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.event_loop import loop_factory
-from wsaios.scheduler.api.component_clients import RelationsClient
+from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient
 from wsaios.sdk.handles import Batch, Run, Task
 from wsaios.sdk.remote.gevent_loop import GreenletLoop, is_patched
 from wsaios.sdk.triggers import Triggers
@@ -345,6 +345,15 @@ class BlockingRelations(Blocking[RelationsClient]):
     remove_link = blocking(RelationsClient.remove_link)
     entity = blocking(RelationsClient.entity)
     query = blocking(RelationsClient.query)
+    of_type = blocking(RelationsClient.of_type)
+    list_entities = blocking(RelationsClient.list_entities)
+    list_links = blocking(RelationsClient.list_links)
     neighbors = blocking(RelationsClient.neighbors)
     closure = blocking(RelationsClient.closure)
     paths = blocking(RelationsClient.paths)
+
+
+class BlockingRules(Blocking[RulesClient]):
+    """`RulesClient` whose methods block instead of being awaited."""
+
+    all = blocking(RulesClient.all)

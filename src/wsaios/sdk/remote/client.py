@@ -35,7 +35,7 @@ from wsaios.kernel.ports.component_calls import StateAccess
 from wsaios.kernel.views import Why
 from wsaios.ledger.location import is_service, ledger_url
 from wsaios.scheduler.api import requests
-from wsaios.scheduler.api.component_clients import RelationsClient, StateClient
+from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
 from wsaios.sdk.function_calls import HANDLER_DEFAULTS
@@ -45,6 +45,7 @@ from wsaios.sdk.operations import Operations
 from wsaios.sdk.remote.blocking import (
     BlockingBatch,
     BlockingRelations,
+    BlockingRules,
     BlockingRun,
     BlockingTask,
     BlockingTriggers,
@@ -118,6 +119,7 @@ class AsyncClient(Operations, AsyncCalls):
         self.goals = RemoteGoals(self.asked)
         self.state = StateClient(self.asked)
         self.relations = RelationsClient(self.asked)
+        self.rules = RulesClient(self.asked)
 
     async def __aenter__(self) -> Self:
         if self._closed:
@@ -436,6 +438,7 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         super().__init__(AsyncClient(ledger, retry_s=retry_s, api_key=api_key), self._loop_thread)
         self.state = StateAccess(lambda call: self._wait(self._inner.asked(requests.CallComponent(call))))
         self.relations = BlockingRelations(self._inner.relations, self._loop_thread)
+        self.rules = BlockingRules(self._inner.rules, self._loop_thread)
         self.triggers = BlockingTriggers(self._inner.triggers, self._loop_thread)
         self.goals = BlockingGoals(self._inner.goals, self._loop_thread)
 

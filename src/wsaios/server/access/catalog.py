@@ -127,12 +127,14 @@ class Catalog:
             refuse(violation for index, row in enumerate(rows) for violation in schema.violations(row, ("rows", index)))
 
 
-def refuse(violations: Iterable[Violation]) -> None:
-    """Raise InvalidValues with the first `MAX_VIOLATIONS` violations, if there is any."""
+def refuse(violations: Iterable[Violation], advice: str = "") -> None:
+    """Raise InvalidValues with the first `MAX_VIOLATIONS` violations, if there is any. `advice` ends its message."""
     reported = list(islice(violations, MAX_VIOLATIONS))
     if reported:
         location, message, missing = reported[0]
         more = f" (and {len(reported) - 1} more)" if len(reported) > 1 else ""
+        if advice:
+            more += f"; {advice}"
         wrong = [(_pointer(violation.location), violation.message) for violation in reported]
         code = "missing_required_parameter" if missing else None
         raise InvalidValues(".".join(map(str, location)) or "body", message + more, wrong, code=code)

@@ -151,7 +151,7 @@ async def form(request: Request, limit_bytes: int, files: int = 1) -> FormData:
 
 
 class BodyType:
-    """Decodes JSON bodies of one type, whatever their Content-Type says."""
+    """Decodes JSON bodies of one type, whatever their Content-Type says. A type's `advice` is added to errors."""
 
     def __init__(self, kind: Any) -> None:
         self.kind = kind
@@ -172,7 +172,7 @@ class BodyType:
             except msgspec.ValidationError as error:
                 # msgspec is fast, but stops at the first error.
                 if len(data) <= BODY_BYTES:
-                    refuse(self._schema.violations(msgspec.json.decode(data)))
+                    refuse(self._schema.violations(msgspec.json.decode(data)), getattr(self.kind, "advice", ""))
                 raise InvalidInput("body", str(error)) from error
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise HTTPException(400, f"the body is not valid JSON: {error}") from error

@@ -313,6 +313,8 @@ def _view(goal: Goal, progress: Progress) -> GoalView:
     }
     if current.excluded:
         view["best_excluded"] = current.excluded
+    if progress.held_by and not goal.done:
+        view["held_by"] = list(progress.held_by)
     if (confirmed := confirmed_value(current.confirmation, options)) is not None:
         view["confirmed"] = confirmed
     return view

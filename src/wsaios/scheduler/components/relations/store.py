@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 from functools import partial
+from heapq import nsmallest
+from itertools import islice
 from typing import Any, Final, TypedDict
 
 import msgspec
@@ -24,6 +26,12 @@ class EntityView(TypedDict):
 
     type: str
     attrs: dict[str, Any]
+
+
+class ListedEntity(EntityView):
+    """An entity with its id."""
+
+    id: str
 
 
 class LinkView(TypedDict):
@@ -82,6 +90,8 @@ class RelationStore:
 
     def add_entity(self, eid: str, etype: str, **attrs: object) -> None:
         """Add an entity. If the id exists, replace its type and all its attributes, and keep its links.
+
+        To change only some attributes, use `update_entity`.
 
         Raises:
             InvalidInput: the id or type is not a non-empty string, or an attribute is not JSON.
@@ -168,6 +178,34 @@ class RelationStore:
         """Return an entity as ``{"type", "attrs"}``, or None if it is unknown."""
         known = self._entities.get(eid)
         return None if known is None else _entity_view(known)
+
+    def of_type(self, etype: str) -> list[ListedEntity]:
+        """Return all entities of a type, each as ``{"id", "type", "attrs"}``."""
+        return [_listed_entity(eid, entity) for eid, entity in self._entities.items() if entity.type == etype]
+
+    def list_entities(
+        self, *, etype: str | None = None, prefix: str = "", after: str = "", limit: int = 100
+    ) -> list[ListedEntity]:
+        """Return up to `limit` entities of the type `etype` whose ids start with `prefix`, sorted by id.
+
+        To get the next page, pass the last id as `after`.
+        """
+        ids = (
+            eid
+            for eid, entity in self._entities.items()
+            if eid > after and eid.startswith(prefix) and etype in {None, entity.type}
+        )
+        return [_listed_entity(eid, self._entities[eid]) for eid in nsmallest(limit, ids)]
+
+    def list_links(self, eid: str | None = None, *, after: int = -1, limit: int = 100) -> list[tuple[int, LinkView]]:
+        """Return up to `limit` links that touch `eid`, or any entity, as (position, link) in insertion order.
+
+        To get the next page, pass the last position as `after`.
+        """
+        _check_count(limit, "limit")
+        links = (self._links[key] for key in self._candidates(eid, None))
+        later = (link for link in links if link.seq > after)
+        return [(link.seq, _link_view(link)) for link in islice(later, limit)]
 
     def neighbors(
         self, eid: str, depth: int = 1, *, ltype: str | None = None, direction: str = "both"
@@ -327,6 +365,10 @@ def _copied_dict(value: dict[str, Any]) -> dict[str, Any]:
 
 def _entity_view(entity: _Entity) -> EntityView:
     return {"type": entity.type, "attrs": _copied_dict(entity.attrs)}
+
+
+def _listed_entity(eid: str, entity: _Entity) -> ListedEntity:
+    return {"id": eid, "type": entity.type, "attrs": _copied_dict(entity.attrs)}
 
 
 def _link_view(link: _Link) -> LinkView:

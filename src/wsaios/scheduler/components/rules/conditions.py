@@ -5,9 +5,9 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.codec.json_value import JsonValue, same
+from wsaios.kernel.codec.json_value import JsonValue, copied, same
 from wsaios.kernel.errors import ExpressionFailed
-from wsaios.kernel.ports.rules import RelationReader, StateReader
+from wsaios.kernel.ports.rules import RelationReader, RuleView, StateReader
 from wsaios.scheduler.components.rules.rule import Rule
 
 TRANSITIVE_WEIGHT: Final = 0.7
@@ -72,6 +72,15 @@ class Conditions:
             _evaluate(self._rules[name], results, graph)
         return results
 
+    def view(self, rule: Rule) -> RuleView:
+        """Return a rule with its latest results."""
+        fires_for = [goal for goal, results in self._results.items() if rule.name in results.fired]
+        errors = {
+            goal: results.errors[rule.name] for goal, results in self._results.items() if rule.name in results.errors
+        }
+        then = {effect: copied(value) for effect, value in rule.then.items()}
+        return RuleView(rule.name, rule.when.source, then, rule.on_error, rule.source, fires_for, errors)
+
     def forget(self, goal: str) -> None:
         """Drop the results for the goal with this id."""
         self._results.pop(goal, None)
@@ -84,13 +93,16 @@ class _RelationsView:
         self._relations = relations
         self._whole_graph: dict[str, Any] | None = None
         self._reach: dict[str, dict[str, float]] = {}
+        self._by_type: dict[str, Sequence[Any]] = {}
 
     def view(self, paths: Iterable[_Path]) -> dict[str, Any]:
         """Return the parts of the graph at these paths, such as ``("reach", "site")`` or ``("links",)``."""
-        view: dict[str, Any] = {"entities": {}, "reach": {}}
+        view: dict[str, Any] = {"entities": {}, "reach": {}, "by_type": {}}
         for part, *keys in paths:
             if part == "reach":
                 view[part][keys[0]] = self._reach_from(keys[0])
+            elif part == "by_type":
+                view[part][keys[0]] = self._of_type(keys[0])
             elif part == "entities" and keys:
                 if (entity := self._relations.entity(keys[0])) is not None:
                     view[part][keys[0]] = entity
@@ -98,6 +110,11 @@ class _RelationsView:
                 self._whole_graph = self._whole_graph or self._relations.query()
                 view[part] = self._whole_graph[part]
         return view
+
+    def _of_type(self, etype: str) -> Sequence[Any]:
+        if etype not in self._by_type:
+            self._by_type[etype] = self._relations.of_type(etype)
+        return self._by_type[etype]
 
     def _reach_from(self, start: str) -> dict[str, float]:
         """Return the entities that can be reached from `start`, each with a weight that falls with its distance."""
@@ -141,8 +158,10 @@ def _evaluate(rule: Rule, results: Results, graph: _RelationsView) -> None:
         value = rule.when.evaluate(context)
     except ExpressionFailed as error:
         results.errors[rule.name] = str(error)
-        return
-    if value is True:
+    else:
+        if value is True:
+            results.fired.add(rule.name)
+        elif value is not False:
+            results.errors[rule.name] = f"the condition must be true or false, not {value!r:.80}"
+    if rule.name in results.errors and rule.on_error == "fire":
         results.fired.add(rule.name)
-    elif value is not False:
-        results.errors[rule.name] = f"the condition must be true or false, not {value!r:.80}"

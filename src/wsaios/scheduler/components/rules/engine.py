@@ -6,7 +6,7 @@ from typing import Any, Final, NotRequired, TypedDict
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expressions
-from wsaios.kernel.ports.rules import RelationReader, StateReader, Verdict
+from wsaios.kernel.ports.rules import OnError, RelationReader, RuleView, StateReader, Verdict
 from wsaios.scheduler.components.rules.conditions import TRANSITIVE_WEIGHT, Conditions
 from wsaios.scheduler.components.rules.rule import Rule, compile_rule
 from wsaios.scheduler.components.rules.verdict import verdict_of
@@ -56,19 +56,20 @@ class RuleEngine:
         self._conditions: Conditions | None = None
         self.revision = 0
 
-    def add(self, name: str, *, when: str, then: Mapping[str, object]) -> None:
+    def add(self, name: str, *, when: str, then: Mapping[str, object], on_error: OnError = "ignore") -> None:
         """Add a rule, or replace the one with this name.
 
         Args:
             name: The rule's name. A goal's cycles list the names of the rules that fired.
             when: A CEL condition over ``goal``, ``state``, ``relations`` and ``outcomes``.
             then: Any of ``propose``, ``forbid``, ``rank``, ``narrow`` and ``emit``.
+            on_error: With ``"fire"``, the rule also fires while its condition cannot be evaluated.
 
         Raises:
             InvalidInput: the rule is invalid, or a file defines this name.
             MissingExtra: the `workflows` extra, which evaluates CEL, is not installed.
         """
-        rule = self._compile({"name": name, "when": when, "then": then}, "", 1)
+        rule = self._compile({"name": name, "when": when, "then": then, "on_error": on_error}, "", 1)
         self._rules[name] = rule
         self._reindex()
 
@@ -80,7 +81,7 @@ class RuleEngine:
         return True
 
     def replace(self, source: str, rules: Iterable[object]) -> None:
-        """Replace all rules from `source`, such as a file, with these dicts of ``name``, ``when`` and ``then``.
+        """Replace all rules from `source`, such as a file, with these dicts of the arguments of `add`.
 
         Raises:
             InvalidInput: a rule is invalid, or its name is taken. Nothing is changed.
@@ -96,6 +97,15 @@ class RuleEngine:
     def names(self) -> list[str]:
         """Return the names of the rules that were added, sorted."""
         return sorted(self._rules)
+
+    def all(self) -> list[RuleView]:
+        """Return the rules that were added, sorted by name, each with the goals for which it fires."""
+        conditions = self._conditions or Conditions(())
+        return [conditions.view(self._rules[name]) for name in self.names()]
+
+    def effects(self, names: Iterable[str]) -> dict[str, Verdict]:
+        """Return what each of these rules does by itself when it fires. The built-in rules are left out."""
+        return {name: verdict_of([self._rules[name]], (), (), {}) for name in names if name in self._rules}
 
     def advise(
         self,

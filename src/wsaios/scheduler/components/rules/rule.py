@@ -8,13 +8,13 @@ import msgspec
 from wsaios.kernel.codec.json_value import bounded, checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.ports.rules import Narrowing, RuleEvent
+from wsaios.kernel.ports.rules import Narrowing, OnError, RuleEvent
 from wsaios.kernel.task import NAME_LENGTH
 
 BUILT_IN: Final = "builtin:"
 """The prefix of the names of the built-in rules."""
 _ROOTS: Final = ("goal", "state", "relations", "outcomes")
-_RELATIONS: Final = ("entities", "links", "reach")
+_RELATIONS: Final = ("entities", "links", "reach", "by_type")
 
 
 class _Emit(msgspec.Struct, forbid_unknown_fields=True):
@@ -34,10 +34,17 @@ class _RuleInput(msgspec.Struct, forbid_unknown_fields=True):
     name: str
     when: str | bool
     then: _Then
+    on_error: OnError = "ignore"
 
 
 class Rule(msgspec.Struct, frozen=True):
-    """A compiled rule. `source` is the file that defines it, or empty; `reads` has the paths that `when` reads."""
+    """A compiled rule.
+
+    Attributes:
+        source: The file that defines it, or empty.
+        reads: The paths that `when` reads.
+        then: Its effects as the user wrote them.
+    """
 
     name: str
     source: str
@@ -48,10 +55,12 @@ class Rule(msgspec.Struct, frozen=True):
     rank: dict[str, float]
     narrow: dict[str, Narrowing]
     emit: RuleEvent | None
+    then: dict[str, Any]
+    on_error: OnError
 
 
 def compile_rule(given: object, source: str, number: int, expressions: Expressions) -> Rule:
-    """Compile a dict of ``name``, ``when`` and ``then``. `number` identifies a rule without a name in errors.
+    """Compile the dict that defines a rule. `number` identifies a rule without a name in errors.
 
     Raises:
         InvalidInput: names the rule and what is wrong with it.
@@ -59,14 +68,15 @@ def compile_rule(given: object, source: str, number: int, expressions: Expressio
     name = given.get("name") if isinstance(given, dict) else None
     where = f"rule {name!r:.80}" if name else f"rule {number}"
     try:
-        return _compiled(msgspec.convert(bounded(checked(given, "it"), "it"), _RuleInput), source, expressions)
+        return _compiled(bounded(checked(given, "it"), "it"), source, expressions)
     except msgspec.ValidationError as error:
         raise InvalidInput(where, str(error).replace("`$.", "`")) from None
     except InvalidInput as error:
         raise InvalidInput(where, str(error)) from None
 
 
-def _compiled(given: _RuleInput, source: str, expressions: Expressions) -> Rule:
+def _compiled(definition: Any, source: str, expressions: Expressions) -> Rule:
+    given = msgspec.convert(definition, _RuleInput)
     then = given.then
     if then == _Then():
         raise InvalidInput("then", f"needs at least one of {', '.join(_Then.__struct_fields__)}")
@@ -85,7 +95,19 @@ def _compiled(given: _RuleInput, source: str, expressions: Expressions) -> Rule:
     propose = _checked_names("then.propose", then.propose)
     forbid = _checked_names("then.forbid", then.forbid)
     event = None if emit is None else RuleEvent(given.name, emit.event, emit.data)
-    return Rule(given.name, source, when, reads, propose, forbid, then.rank, then.narrow, event)
+    return Rule(
+        given.name,
+        source,
+        when,
+        reads,
+        propose,
+        forbid,
+        then.rank,
+        then.narrow,
+        event,
+        definition["then"],
+        given.on_error,
+    )
 
 
 def _checked_names(field: str, given: Iterable[str]) -> list[str]:
@@ -113,3 +135,5 @@ def _check_path(path: tuple[str, ...]) -> None:
         raise InvalidInput("when", f"read one of {', '.join(f'relations.{name}' for name in _RELATIONS)}")
     if path == ("relations", "reach"):
         raise InvalidInput("when", 'name the entity to start from, as in relations.reach["site"]')
+    if path == ("relations", "by_type"):
+        raise InvalidInput("when", "name the type of the entities, as in relations.by_type.page")

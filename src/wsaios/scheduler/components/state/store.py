@@ -11,7 +11,7 @@ import msgspec
 from wsaios.kernel.codec.json_value import JsonValue, bounded, checked, copied
 from wsaios.kernel.errors import InvalidInput, VersionConflict
 from wsaios.kernel.ports.change import Change, Sink
-from wsaios.kernel.state_value import LAST_DELETION, STATE, StateValue, StoredValue, parts_of
+from wsaios.kernel.state_value import LAST_DELETION, STATE, StateKey, StateValue, StoredValue, parts_of
 from wsaios.scheduler.components.state.tree import ABSENT, Absent, Fact, FactChanges, FactTree
 from wsaios.scheduler.components.state.watch import Callback, StateWrite, Watch, equal
 
@@ -22,6 +22,7 @@ FAILURES_KEPT: Final = 100
 MAX_CHAIN: Final = 16
 """How deeply watchers may trigger each other by writing to the state."""
 _RECENT_KEYS: Final = 4096
+_PREVIEW_CHARS: Final = 200
 
 
 class WatchFailure(msgspec.Struct, frozen=True):
@@ -159,6 +160,16 @@ class StateStore:
         everything = self._tree.read([])
         return everything if isinstance(everything, dict) else {}
 
+    def list_keys(self, *, prefix: str = "", after: str = "", limit: int = 100) -> list[StateKey]:
+        """Return up to `limit` keys that start with `prefix`, sorted. A dict that was set as one value is one key.
+
+        To get the next page, pass the last key as `after`.
+        """
+        _check_type("prefix", prefix, (str,), "a string")
+        _check_type("after", after, (str,), "a string")
+        facts = islice(self._tree.sorted_facts(prefix, after), max(limit, 0))
+        return [StateKey(key, fact.version, _preview(fact.value)) for key, fact in facts]
+
     def watch(self, pattern: str, callback: Callback) -> Callable[[], None]:
         """Call ``callback(key, old, new)`` after each matching change. Return a function that unsubscribes.
 
@@ -283,6 +294,11 @@ def _checked_edit(key: str, value: object) -> _Edit:
 def _check_type(name: str, value: object, kind: tuple[type, ...], wanted: str) -> None:
     if not isinstance(value, kind):
         raise InvalidInput(name, f"must be {wanted}, not {type(value).__name__}")
+
+
+def _preview(value: JsonValue) -> str:
+    text = msgspec.json.encode(value).decode()
+    return text if len(text) <= _PREVIEW_CHARS else f"{text[:_PREVIEW_CHARS]}…"
 
 
 def _for_watcher(value: JsonValue | Absent) -> JsonValue:

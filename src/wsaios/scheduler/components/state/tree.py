@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
+from heapq import heapify, heappop
 from typing import Any, Final
 
 import msgspec
@@ -134,6 +135,13 @@ class FactTree:
         """Return all facts as (key, value). No fact is below another."""
         return [(key, fact.value) for key, fact in _facts(self._root, "")]
 
+    def sorted_facts(self, prefix: str, after: str) -> Iterator[tuple[str, Fact]]:
+        """Yield the facts whose keys start with `prefix` and follow the key `after`, sorted segment by segment.
+
+        If `prefix` leads into the value of a fact, that fact is the only match.
+        """
+        return _sorted_facts(self._root, "", prefix.split("."), after.split("."))
+
     def _replace(self, parts: Sequence[str], value: JsonValue | Absent) -> FactChanges:
         """Set or delete the node at a path, and return the facts that this has changed or removed."""
         key = ".".join(parts)
@@ -193,6 +201,23 @@ def _facts(branch: _Branch, prefix: str) -> Iterator[tuple[str, Fact]]:
             yield prefix + name, node
         else:
             yield from _facts(node, f"{prefix}{name}.")
+
+
+def _sorted_facts(branch: _Branch, above: str, prefix: list[str], after: list[str]) -> Iterator[tuple[str, Fact]]:
+    """Yield the facts below the key `above`. `prefix` and `after` have only the segments that remain below it."""
+    wanted, *prefix_below = prefix or [""]
+    first, *after_below = after or [""]
+    candidates = branch.keys() & {wanted} if prefix_below else branch.keys()
+    names = [name for name in candidates if name >= first and name.startswith(wanted)]
+    # A heap sorts only as many names as the caller takes.
+    heapify(names)
+    while names:
+        name = heappop(names)
+        node = branch[name]
+        if isinstance(node, _Branch):
+            yield from _sorted_facts(node, f"{above}{name}.", prefix_below, after_below if name == first else [])
+        elif name != first:
+            yield above + name, node
 
 
 def _to_json(node: _Branch | Fact | JsonValue) -> JsonValue:

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
+from itertools import product
 from typing import Any
 
 from msgspec.structs import replace
@@ -151,6 +152,18 @@ def exclusion(setting: Best, verdict: Verdict) -> str:
         if name in verdict.narrowed and _narrowed(Choices([value]), verdict.narrowed[name]) is None:
             return f"the rules narrow {name} to other values"
     return _prohibition(setting["actions"] or [setting["workflow"]], verdict)
+
+
+def restrictions(strategies: Sequence[Strategy], effects: Mapping[str, Verdict]) -> list[str]:
+    """Describe the actions and values that the rules take from these strategies. `effects` has a verdict by rule."""
+    notes = []
+    for (rule, verdict), strategy in product(effects.items(), strategies):
+        if prohibition := _prohibition(strategy.actions or [strategy.workflow], verdict):
+            notes.append(prohibition)
+        for name, dimension in strategy.space.items():
+            if name in verdict.narrowed and _narrowed(dimension, verdict.narrowed[name]) != dimension:
+                notes.append(f"rule {rule} narrows {name}")
+    return list(dict.fromkeys(notes))
 
 
 def _prohibition(names: Sequence[str], verdict: Verdict) -> str:

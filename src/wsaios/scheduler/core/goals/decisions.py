@@ -13,7 +13,7 @@ from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.events import Emit
 from wsaios.kernel.ports.rules import Verdict
 from wsaios.kernel.ports.search import Question, Suggestion
-from wsaios.scheduler.core.goals.candidates import Candidates, exclusion, has_ranges
+from wsaios.scheduler.core.goals.candidates import Candidates, exclusion, has_ranges, restrictions
 from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
 from wsaios.scheduler.core.goals.tracked import TrackedGoal
 from wsaios.scheduler.core.state.task_table import TaskTable
@@ -24,7 +24,6 @@ _EVIDENCE_SETTINGS: Final = 3
 """A cycle records this many of the best settings as evidence, each with its last `_EVIDENCE_CYCLES` trials."""
 _EVIDENCE_CYCLES: Final = 5
 _MAX_NOTES: Final = 20
-_RULE_IGNORED: Final = "a goal ignores a rule whose condition failed, so that rule forbids nothing"
 _NO_STRATEGY: Final = "it has no strategies; give it `strategies`, or call optimizer.init"
 
 
@@ -88,11 +87,19 @@ class Decisions:
         return ""
 
     def note_exclusion(self, tracked: TrackedGoal) -> None:
-        """Store whether the rules now exclude a goal's best setting. The ledger does not hold the rules themselves."""
-        best = tracked.progress.best
-        reason = exclusion(best, self._verdict(tracked)) if best is not None and self._components.rules.revision else ""
-        if reason != tracked.progress.excluded:
-            tracked.progress.excluded = reason
+        """Store how the rules now restrict a goal, and whether they exclude its best setting.
+
+        The ledger does not hold the rules themselves.
+        """
+        rules = self._components.rules
+        progress = tracked.progress
+        verdict = self._verdict(tracked) if rules.revision else Verdict()
+        reason = "" if progress.best is None else exclusion(progress.best, verdict)
+        effects = rules.effects(verdict.fired)
+        held_by = restrictions(tracked.offered(self._components.optimizer), effects)[:_MAX_NOTES] if effects else []
+        if reason != progress.excluded or held_by != progress.held_by:
+            progress.excluded = reason
+            progress.held_by = held_by
             tracked.store(self._table.commit)
 
     def _verdict(self, tracked: TrackedGoal) -> Verdict:
@@ -123,8 +130,7 @@ class Decisions:
         candidates.rank()
         mistakes = "; ".join(candidates.mistakes[:_MAX_NOTES])
         if mistakes and mistakes != tracked.mistakes:
-            message = _RULE_IGNORED if verdict.errors else "a goal cannot use all its strategies"
-            self._table.warn(message, goal=tracked.goal.desc, reason=mistakes)
+            self._table.warn(_warning_about(verdict), goal=tracked.goal.desc, reason=mistakes)
         tracked.mistakes = mistakes
         return candidates, templates
 
@@ -199,6 +205,15 @@ class Decisions:
         if verdict.fired != tracked.progress.fired:
             tracked.progress.fired = verdict.fired
             tracked.store(self._table.commit)
+
+
+def _warning_about(verdict: Verdict) -> str:
+    """Return the warning for a decision that has found mistakes in the rules or the strategies."""
+    if verdict.errors.keys() - verdict.fired:
+        return "a goal ignores a rule whose condition failed, so that rule forbids nothing without `on_error: fire`"
+    if verdict.errors:
+        return "a rule with `on_error: fire` fires for a goal, because its condition failed"
+    return "a goal cannot use all its strategies"
 
 
 def _confirmation_trial(

@@ -149,7 +149,7 @@ class TrackedGoal:
         """
         self.estimates = optimizer.estimate(self.cycles, self.goal.options, self.progress.baseline)
         succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
-        offered = self.strategies or self._templates(optimizer)
+        offered = self.offered(optimizer)
         confirmation = None if self.confirmed is None else self.progress.confirmation
         confirmed = [estimate for estimate in self.estimates if confirmation and is_about(confirmation, estimate)]
         for estimate in (*confirmed, *self.estimates):
@@ -170,10 +170,10 @@ class TrackedGoal:
         if self.progress.best is not None and not self._is_offered(self.progress.best, offered):
             self.progress.best = None
 
-    def _templates(self, optimizer: Optimizer) -> list[Strategy]:
-        """Return the optimizer's templates as the strategies of a goal with a metric."""
-        if not self.goal.options.metric:
-            return []
+    def offered(self, optimizer: Optimizer) -> list[Strategy]:
+        """Return the goal's own strategies or, if it has a metric but no strategies, the optimizer's templates."""
+        if self.strategies or not self.goal.options.metric:
+            return self.strategies
         strategies = []
         for template in optimizer.templates():
             with suppress(InvalidInput):  # the next decision reports it

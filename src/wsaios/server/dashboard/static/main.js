@@ -17,6 +17,7 @@ import { overviewPage } from "./pages/overview.js";
 import { limitList, modelList, usagePage, workerList } from "./pages/resources.js";
 import { runList, runPage } from "./pages/runs.js";
 import { signInPage } from "./pages/sign_in.js";
+import { statePage } from "./pages/state.js";
 import { taskList, taskPage } from "./pages/tasks.js";
 import { uploadPage } from "./pages/upload.js";
 
@@ -37,6 +38,7 @@ const groups = () => [
       { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },
       { path: "approvals", title: t("Approvals"), list: approvalsPage },
       { path: "goals", title: t("Goals"), list: goalList, one: goalPage },
+      { path: "state", title: t("State and rules"), list: statePage, role: "global admin" },
     ],
   ],
   [

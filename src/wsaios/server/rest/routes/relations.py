@@ -8,12 +8,13 @@ from starlette.exceptions import HTTPException
 from wsaios.scheduler.api.component_clients import RelationsClient
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Body
-from wsaios.server.rest.parameters import Page
+from wsaios.server.rest.parameters import PAGE_SIZE, Page, PageSize, page
 from wsaios.server.rest.routing import Call, Routes
 
 routes: Final = Routes("relations")
 Direction = Literal["out", "in", "both"]
 Count = Annotated[int, msgspec.Meta(ge=1)]
+Position = Annotated[str, msgspec.Meta(pattern=r"^[0-9]{0,15}$", description="The `next` of the previous page.")]
 LinkType = Annotated[str, msgspec.Meta(description="Only links of this type.")]
 
 
@@ -22,6 +23,14 @@ class Entity(Body):
 
     type: str
     attrs: dict[str, Any] = msgspec.field(default_factory=dict)
+
+
+class ListedEntity(msgspec.Struct):
+    """An entity with its id."""
+
+    id: str
+    type: str
+    attrs: dict[str, Any]
 
 
 class EntityAttributes(Body):
@@ -58,6 +67,16 @@ async def query_relations(call: Call, entity: str = "", link_type: LinkType = ""
     return msgspec.convert(await RelationsClient(call.guard.ask).query(entity or None, link_type or None), Graph)
 
 
+@routes.add("GET", "/relations/entities", Role.ADMIN)
+async def list_entities(
+    call: Call, entity_type: str = "", prefix: str = "", cursor: str = "", limit: PageSize = PAGE_SIZE
+) -> Page[ListedEntity]:
+    """List the entities of a type whose ids start with `prefix`, sorted by id; by default all."""
+    relations = RelationsClient(call.guard.ask)
+    entities = await relations.list_entities(etype=entity_type or None, prefix=prefix, after=cursor, limit=limit)
+    return page([ListedEntity(**entity) for entity in entities], limit, lambda entity: entity.id)
+
+
 @routes.add("GET", "/relations/entities/{entity:path}", Role.ADMIN)
 async def get_entity(call: Call, entity: str) -> Entity:
     """Get an entity."""
@@ -85,6 +104,16 @@ async def remove_entity(call: Call, entity: str) -> None:
     """Remove an entity with all its links."""
     if not await RelationsClient(call.guard.ask).remove_entity(entity):
         raise _unknown(entity)
+
+
+@routes.add("GET", "/relations/links", Role.ADMIN)
+async def list_links(call: Call, entity: str = "", cursor: Position = "", limit: PageSize = PAGE_SIZE) -> Page[Link]:
+    """List the links that touch an entity, oldest first; by default all."""
+    links = await RelationsClient(call.guard.ask).list_links(
+        entity or None, after=int(cursor.strip() or -1), limit=limit
+    )
+    positions = page([position for position, _ in links], limit, str)
+    return Page([Link(**link) for _, link in links], positions.next)
 
 
 @routes.add("POST", "/relations/links", Role.ADMIN, status=204)

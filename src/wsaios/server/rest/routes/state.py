@@ -2,18 +2,18 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import msgspec
 from starlette.exceptions import HTTPException
 
 from wsaios.kernel.errors import VersionConflict
-from wsaios.kernel.state_value import StateChange, StateValue
+from wsaios.kernel.state_value import StateChange, StateKey, StateValue
 from wsaios.scheduler.api.component_clients import StateClient
 from wsaios.scheduler.api.requests import StateHistory
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Body
-from wsaios.server.rest.parameters import Page
+from wsaios.server.rest.parameters import PAGE_SIZE, Page, PageSize, page
 from wsaios.server.rest.routing import Call, Routes
 
 routes: Final = Routes("state")
@@ -22,6 +22,7 @@ routes: Final = Routes("state")
 class NewStateValue(Body):
     """Any JSON value."""
 
+    advice: ClassVar[str] = 'send the value as {"value": …}'
     value: Any
 
 
@@ -92,6 +93,15 @@ async def delete_state(call: Call, key: str) -> None:
         deleted = await state.delete(key, expected_version=await _expected_version(call, state, key))
     if not deleted:
         raise _no_value(key)
+
+
+@routes.add("GET", "/state-keys", Role.ADMIN)
+async def list_state_keys(
+    call: Call, prefix: str = "", cursor: str = "", limit: PageSize = PAGE_SIZE
+) -> Page[StateKey]:
+    """List the keys that start with `prefix`, sorted. A dict that was set as one value is one key."""
+    keys = await StateClient(call.guard.ask).list_keys(prefix=prefix, after=cursor, limit=limit)
+    return page(keys, limit, lambda listed: listed.key)
 
 
 @routes.add("GET", "/state-history/{key:path}", Role.ADMIN)

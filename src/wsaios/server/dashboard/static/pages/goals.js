@@ -3,15 +3,26 @@
 import { get, items } from "../lib/api.js";
 import { chart } from "../lib/chart.js";
 import { h, update } from "../lib/dom.js";
-import { number, pairs, shortened } from "../lib/format.js";
+import { duration, moment, number, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { serverText } from "../lib/messages.js";
+import { hasRole } from "../lib/roles.js";
 import { money } from "../lib/usage.js";
 import { action, badge, card, empty, facts, heading, itemHeading, link, note, table } from "../lib/widgets.js";
+import { directionText, parametersCard } from "./goal_parameters.js";
 
-const setting = ({ workflow, actions, params }) => `${workflow || actions.join(" → ")} ${pairs(params)}`;
+const rounded = (value) =>
+  typeof value === "number" && !Number.isInteger(value) ? Number(value.toPrecision(6)) : value;
+
+function setting({ workflow, actions, params }) {
+  const values = Object.entries(params).map(([name, value]) => `${name}=${text(rounded(value))}`);
+  return `${workflow || actions.join(" → ")} ${values.join(", ")}`;
+}
+
+const awaitsFeedback = (cycle) => cycle.feedback && cycle.value === null && !cycle.error && !cycle.score_error;
+const restrictionsText = (goal) => serverText(goal.held_by?.join("; "));
 
 export const goalList = (page) =>
   pagedList(page, {
@@ -20,18 +31,19 @@ export const goalList = (page) =>
     paged: false,
     filters: [["tenant", t("Tenant")]],
     columns: [
-      [t("Goal"), (goal) => link("goals", goal.id, shortened(goal.desc, 80)), "text"],
+      [t("Goal"), (goal) => link("goals", goal.id, shortened(goal.desc, 80)), "name"],
       [t("State"), (goal) => badge(goal.state)],
       [t("Value"), (goal) => number(goal.value), "number"],
       [t("Target"), (goal) => number(goal.target), "number"],
       [t("Cycles"), (goal) => number(goal.cycles), "number"],
+      [t("Details"), (goal) => serverText(goal.reason, { format: shortened }) || restrictionsText(goal), "text"],
     ],
     otherwise: empty(t("No goals yet"), t("Add one with “wsaios goal add”.")),
   });
 
 const SHOWN_SETTINGS = 25;
 
-function settingsCard(goal, { settings, changed_at, outweighed, slower, measured_once }) {
+function settingsCard(goal, { settings, changed_at, outweighed, slower, measured_once, cumulative }) {
   if (settings.length === 0) return null;
   return card(
     t("Settings tried"),
@@ -47,6 +59,9 @@ function settingsCard(goal, { settings, changed_at, outweighed, slower, measured
     settings.some((tried) => tried.interrupted > 0) &&
       note(t("Cycles that an outage or the budget has interrupted do not count as trials.")),
     changed_at !== null && note(t("A change was noticed at cycle {0}, so earlier cycles no longer count.", changed_at)),
+    cumulative &&
+      goal.options.cumulative === undefined &&
+      note(t("The metric seems to accumulate, so a score is its change in one cycle. If not, set cumulative=False.")),
     outweighed &&
       note(
         t(
@@ -66,7 +81,41 @@ function settingsCard(goal, { settings, changed_at, outweighed, slower, measured
     measured_once && note(t("The best setting was measured only once, so its score may be luck.")),
     goal.confirmed !== undefined &&
       note(t("Further trials have confirmed the best setting, with a mean score of {0}.", number(goal.confirmed, 4))),
-    goal.best_excluded && note(t("A rule now excludes the best setting: {0}.", goal.best_excluded)),
+    goal.best_excluded && note([t("A rule now excludes the best setting:"), " ", serverText(goal.best_excluded)]),
+  );
+}
+
+const restrictionsNotice = (goal) =>
+  goal.held_by &&
+  h(
+    "div",
+    { class: "warning restrictions" },
+    h("strong", {}, t("Held back")),
+    h("span", {}, restrictionsText(goal)),
+    hasRole("global admin") && h("a", { href: "#/state?view=rules" }, t("Show the rules")),
+  );
+
+function summaryCard(goal) {
+  const { budget = {}, deadline } = goal.options;
+  const spent = (unit, format) =>
+    budget[unit]
+      ? t("{0} of a budget of {1}", format(goal.spent[unit]), format(budget[unit]))
+      : format(goal.spent[unit]);
+  return card(
+    null,
+    facts(
+      [t("Metric"), goal.metric],
+      [t("Direction"), goal.metric && directionText(goal)],
+      [t("Target"), goal.target],
+      [t("Cycles"), goal.cycles],
+      [t("Awaiting feedback"), goal.awaiting_feedback],
+      [t("Tokens"), spent("tokens", number)],
+      [t("Cost"), spent("cost", money)],
+      [t("Run time"), budget.seconds && spent("seconds", duration)],
+      [t("Deadline"), deadline && moment(deadline)],
+      [t("Best setting"), goal.best && setting(goal.best)],
+      [t("Details"), serverText(goal.reason)],
+    ),
   );
 }
 
@@ -78,10 +127,11 @@ export function goalPage({ root, id, signal }) {
       items(`${path}/cycles`, { limit: 200 }),
       get(`${path}/settings`),
     ]);
+    const measured = cycles.filter((cycle) => !awaitsFeedback(cycle));
     const curve = (label, state, name) =>
       chart(
         label,
-        [{ label: t("Latest"), state, points: cycles.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
+        [{ label: t("Latest"), state, points: measured.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
         { formatX: (cycle) => t("Cycle {0}", cycle), otherwise: t("Nothing has been measured yet.") },
       );
     const toggle =
@@ -89,18 +139,9 @@ export function goalPage({ root, id, signal }) {
     update(
       root,
       itemHeading("goals", t("Goals"), shortened(goal.desc), goal.state, !goal.done && toggle),
-      card(
-        null,
-        facts(
-          [t("Metric"), goal.metric],
-          [t("Target"), goal.target],
-          [t("Cycles"), goal.cycles],
-          [t("Tokens"), number(goal.spent.tokens)],
-          [t("Cost"), money(goal.spent.cost)],
-          [t("Best setting"), goal.best && setting(goal.best)],
-          [t("Details"), serverText(goal.reason)],
-        ),
-      ),
+      restrictionsNotice(goal),
+      summaryCard(goal),
+      parametersCard(goal, tried),
       h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),
       settingsCard(goal, tried),
       cycles.length > 0 &&
@@ -109,9 +150,13 @@ export function goalPage({ root, id, signal }) {
           table(cycles.slice(0, 25), [
             ["#", (cycle) => cycle.number, "number"],
             [t("Setting"), setting],
-            [t("Value"), (cycle) => number(cycle.value), "number"],
-            [t("Reward"), (cycle) => number(cycle.reward), "number"],
-            [t("Details"), (cycle) => serverText(cycle.error || cycle.why, { format: shortened }), "text"],
+            [t("Value"), (cycle) => (awaitsFeedback(cycle) ? t("Awaiting feedback") : number(cycle.value)), "number"],
+            [t("Reward"), (cycle) => number(awaitsFeedback(cycle) ? null : cycle.reward), "number"],
+            [
+              t("Details"),
+              (cycle) => serverText(cycle.error || cycle.score_error || cycle.why, { format: shortened }),
+              "text",
+            ],
           ]),
         ),
     );

@@ -1,0 +1,67 @@
+"""The observed means for each value of a parameter."""
+
+import pytest
+
+from wsaios import GoalQueue
+from wsaios.cli.goal.views import setting_lines
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.goal import GoalOptions
+from wsaios.kernel.goals.parameters import tried_parameters
+from wsaios.kernel.goals.report import tried_settings
+
+
+def means(dimension, trials, direction="up"):
+    strategy = {"actions": ["write"], "params": {"x": dimension, "constant": 1}}
+    scored = [(Cycle(actions=["write"], params={"x": value, "constant": 1}), score) for value, score in trials]
+    (parameter,) = tried_parameters(GoalOptions(direction=direction, strategies=[strategy]), scored)
+    return parameter.values
+
+
+def test_choices_come_best_first_and_untried_ones_last():
+    rows = means(["untried", "poor", "good"], [("poor", 9), ("good", 1), ("good", 3)], "down")
+    assert [(row.value, row.trials, row.score) for row in rows] == [
+        ("good", 2, 2),
+        ("poor", 1, 9),
+        ("untried", 0, None),
+    ]
+    assert [row.interval for row in rows] == [pytest.approx((-10.706, 14.706)), None, None]
+
+
+@pytest.mark.parametrize("count, quantile", [(4, 3.182), (12, 2.201), (30, 2.045), (200, 1.972)])
+def test_the_interval_is_that_of_students_t(count, quantile):
+    row, _ = means(["a", "b"], [("a", -1), ("a", 1)] * (count // 2))
+    assert row.interval[1] == pytest.approx(quantile / (count - 1) ** 0.5, rel=0.002)
+
+
+@pytest.mark.parametrize(
+    "dimension, values, expected",
+    [
+        ({"low": 0.0, "high": 4.0}, [0.0, 1.0, 4.0], {(0, 1): 1, (1, 2): 1, (2, 3): 0, (3, 4): 1}),
+        ({"low": 1, "high": 20}, [5, 6, 20], {(1, 5): 1, (6, 10): 1, (11, 15): 0, (16, 20): 1}),
+        ({"low": 1.0, "high": 16.0, "log": True}, [3.0], {(1, 2): 0, (2, 4): 1, (4, 8): 0, (8, 16): 0}),
+        ({"low": 0.0, "high": 1.0}, [4.0], {(0, 1): 0, (1, 2): 0, (2, 3): 0, (3, 4): 1}),
+        ({"low": 0.1, "high": 0.3, "step": 0.1}, [0.1 + 0.2, 0.3], {0.1: 0, 0.2: 0, 0.3: 2}),
+        ([30, 10], [30], {10: 0, 30: 1}),
+    ],
+)
+def test_numbers_are_listed_in_order_or_fall_into_ranges(dimension, values, expected):
+    rows = means(dimension, [(value, 1) for value in values])
+    assert [(row.range or row.value, row.trials) for row in rows] == list(expected.items())
+
+
+def test_values_of_different_types_stay_apart():
+    values = [1, True, "1", None, {"a": [1]}]
+    assert [row.trials for row in means(values, [(value, 0) for value in values])] == [1] * 5
+
+
+def test_a_report_leaves_out_failed_cycles_and_says_that_it_takes_the_metric_for_a_count():
+    goals = GoalQueue()
+    goal = goals.get(goals.add("Count", metric="total"))
+    cycles = [
+        Cycle(number=1, params={"x": "a"}, before=10, value=11),
+        Cycle(number=2, params={"x": "b"}, before=11, value=16),
+        Cycle(number=3, params={"x": "b"}, before=16, error="failed"),
+    ]
+    tried = tried_settings(goal, cycles)
+    assert [(row.value, row.trials, row.score) for row in tried.parameters[0].values] == [("b", 1, 5), ("a", 1, 1)]
+    assert "set cumulative=False" in "\n".join(setting_lines(goal, tried))
