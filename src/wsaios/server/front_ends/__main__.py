@@ -35,7 +35,7 @@ async def _serve(setup: Setup) -> None:
     await loop.connect_accepted_socket(lambda: relay.link, socket.socket(fileno=setup.link))
     watching = asyncio.create_task(_exit_with_parent(setup.parent_pid, relay.link))
     gc.freeze()
-    async with connections.serving(socket.socket(fileno=setup.listening)):
+    async with connections.serving(socket.socket(fileno=setup.listening), shared=True):
         relay.link.send(Ready())
         await stop.wait()
         relay.link.send(Draining())
