@@ -36,6 +36,15 @@ def test_a_view_of_a_live_task_has_everything(owner: LedgerOwner) -> None:
     assert view == TaskView(shard(1), live=stored(one), payload=arguments(7), spilled=["[[1,1,1,null]]"])
 
 
+def test_tasks_are_read_by_id_with_their_shards_and_without_their_data(owner: LedgerOwner) -> None:
+    _mixed(owner)
+    reads = owner.ledger.reads()
+    views = sorted(reads.tasks_by_id([7, 99, 2, 6]), key=lambda view: view.row.id)
+    assert views == [view for view in reads.task_list((), 0, 10) if view.row.id in {2, 6, 7}]
+    assert [(view.shard, view.payload, view.result) for view in views] == [(shard(1), None, None)] * 3
+    assert reads.tasks_by_id([]) == reads.tasks_by_id([99]) == []
+
+
 def test_arguments_are_read_for_live_and_ended_tasks_that_exist(owner: LedgerOwner) -> None:
     _mixed(owner)
     assert owner.ledger.reads().payloads([2, 7, 99]) == {2: arguments(2), 7: arguments(7)}

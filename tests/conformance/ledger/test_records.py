@@ -1,7 +1,7 @@
 """Records: written by commits, read by key or range, and pruned when they expire."""
 
 from tests.conformance.ledger.ledger_owner import NOW_US
-from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey
+from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey, RecordsUnder
 from wsaios.kernel.record import Record, RecordChange
 
 
@@ -26,6 +26,14 @@ def test_a_range_is_in_code_point_order_and_excludes_its_end(owner):
     assert keys(owner) == ordered
     assert keys(owner, "a\0", "b") == ["a\0", "a\0b", "a/1"]
     assert keys(owner, "a", "é", limit=2, descending=True) == ["b", "a/1"]
+
+
+def test_several_prefixes_are_read_in_one_query(owner):
+    stored = ["a", "a/", "a/1", "a/中", "a0", "b/1", "中/1"]
+    hidden = [RecordChange("other", "a/2", b"v"), RecordChange("c", "a/expired", b"v", NOW_US - 1)]
+    owner.write(records=[*(RecordChange("c", key, b"v") for key in stored), *hidden])
+    records = found(owner, RecordsUnder("c", ("中/", "none/", "a/"), NOW_US))
+    assert records == [Record(key, b"v") for key in ("a/", "a/1", "a/中", "中/1")]
 
 
 def test_an_expired_record_is_hidden_and_then_pruned(owner):
