@@ -306,12 +306,7 @@ class Runs:
         if self._effects is not table.effects:
             self._effects = table.effects
             self._outcomes_seen = 0
-        if (
-            not self._live_runs
-            and not self._recovered
-            and not self._steps.has_queued()
-            and not self._steps.quotas.retry_us
-        ):
+        if not self._live_runs and not self._recovered and self._steps.next_us() is None:
             self._outcomes_seen = len(table.effects.closed)
             return
         if not self._deferred_requests:
@@ -357,9 +352,9 @@ class Runs:
 
     def next_us(self) -> int | None:
         """Return when the runs next need a core step if no event arrives, or None."""
-        if self._steps.has_queued() or self._to_load or self.matcher.more():
+        if self._to_load or self.matcher.more():
             return self._table.now_us
-        times = (self._waits.next_us(), self._steps.quotas.retry_us)
+        times = (self._waits.next_us(), self._steps.next_us())
         return min((time_us for time_us in times if time_us is not None), default=None)
 
     def settle(self) -> None:
@@ -386,7 +381,7 @@ class Runs:
         runs = (
             self._live_runs or self._recovered or self._deferred_requests or self._deferred_signals or self._known_keys
         )
-        return bool(runs or self._steps.has_queued() or self._steps.quotas.retry_us) or not self.matcher.idle()
+        return bool(runs) or self._steps.next_us() is not None or not self.matcher.idle()
 
     def _start_child(self, event: StartRun, answer: QueryResult) -> None:
         """Start the child run of a ``workflow`` step, unless it already exists.

@@ -1,6 +1,6 @@
 """Execution of workflow steps. A step starts in the commit that finishes its last dependency."""
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
@@ -36,6 +36,7 @@ from wsaios.scheduler.core.workflows.long_outputs import (
     result_bytes,
     stdin_bytes,
 )
+from wsaios.scheduler.core.workflows.pacing import Pacing
 from wsaios.scheduler.core.workflows.run_accounts import RunAccounts
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 from wsaios.scheduler.core.workflows.run_traces import RunTraces
@@ -116,6 +117,7 @@ class Steps:
         self.risky_held = ""
         self.cache = ResultCache()
         self.quotas = RunQuotas(table)
+        self._pacing = Pacing(table)
         self.long_outputs = LongOutputs(table)
         self.traces = RunTraces(table)
         self.accounts = RunAccounts(table)
@@ -148,22 +150,31 @@ class Steps:
         else:
             self._ready.append((live_run, step_index, None))
 
-    def has_queued(self) -> bool:
-        """Return whether any steps are queued to start."""
-        return bool(self._ready)
+    def next_us(self) -> int | None:
+        """Return when `run` next has something to do, or None."""
+        if self._ready:
+            return self._table.now_us
+        times_us = (self._pacing.until_us, self.quotas.retry_us)
+        return min((time_us for time_us in times_us if time_us is not None), default=None)
 
     def run(self) -> None:
         """Start queued steps, up to the budget of one core step."""
         room = _MAX_PER_STEP
         ready = self._ready
         ready.extendleft(reversed(self.quotas.release()))
+        ready.extendleft(reversed(self._pacing.release()))
         self._budget_end = self.spent + STEP_BUDGET
+        costs_by_tenant: defaultdict[str, int] = defaultdict(int)
         while ready and room > 0 and self.spent < self._budget_end:
-            live_run, step_index, fetched = ready.popleft()
+            step = ready.popleft()
+            live_run, step_index, fetched = step
             if live_run.paused:
                 live_run.held[step_index] = None
-            elif not live_run.stopping and not live_run.is_finishing:
+            elif not (live_run.stopping or live_run.is_finishing or self._pacing.hold(step)):
+                spent_before = self.language.spent
                 room -= self._advance(live_run, step_index, fetched, room)
+                costs_by_tenant[live_run.run.tenant] += self.language.spent - spent_before
+        self._pacing.charge(costs_by_tenant)
         if self._awaiting_results:
             self._fetch_results()
 
