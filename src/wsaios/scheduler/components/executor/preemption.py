@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from wsaios.kernel.task import Effective, Task
 from wsaios.scheduler.components.executor.limits.arbiter import IsEligible, LimitArbiter
+from wsaios.scheduler.components.executor.limits.limiter import fits_after
 from wsaios.scheduler.components.executor.ordering.heads import Head
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.ready_index import ReadyIndex
@@ -16,6 +17,10 @@ from wsaios.scheduler.components.executor.yields import Yields
 _MAX_STALE_REFS: Final = 64
 YIELD_TIMEOUT_US: Final = 100_000
 """How long a preempted coroutine has to reach its next checkpoint before another call is preempted as well."""
+KEEPS_RESOURCES: Final = (
+    "a preemptible coroutine keeps its resources until it ends, so more urgent work waits for them; "
+    "to let preemption free them, make its handler a plain function in a process lane"
+)
 
 
 class _Candidate(NamedTuple):
@@ -146,17 +151,52 @@ class Preemption:
         is considered.
         """
         ready_index = self._ready_index
-        arbiter = self._arbiter
         refs = (ref for lane, calls in self.preemptible.items() if ready_index.kinds[lane] != "async" for ref in calls)
         reservations = [reservation for ref in refs if (reservation := ready_index.slots.reservation(ref)) is not None]
+        for window in self.first_waiters(reservations, is_eligible):
+            if victims := self._blockers(window, reservations, now_us):
+                return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
+        return None
+
+    def first_waiters(self, reservations: list[Reservation], is_eligible: IsEligible) -> Iterator[ShardWindow]:
+        """Yield the first window that waits for each of the limits that these calls hold."""
+        arbiter = self._arbiter
         held_limits = (limiter for call in reservations for limiter in arbiter.limiters.of(call.shard, call.lane))
         for limiter in dict.fromkeys(held_limits):
             groups = arbiter.waiting.groups(limiter)
             firsts = [waiter for group in groups for waiter in islice(filter(is_eligible, group), 1)]
             window = min(firsts, key=lambda waiter: waiter.position() or waiter.bound, default=None)
-            if window is not None and (victims := self._blockers(window, reservations, now_us)):
-                return window, [(reservation.lane, reservation.refs[0]) for reservation in victims]
-        return None
+            if window is not None:
+                yield window
+
+    def coroutines_with_resources(self) -> list[Reservation]:
+        """Return the preemptible coroutines that hold a resource. Suspending them would not free it."""
+        kinds = self._ready_index.kinds
+        refs = (ref for lane, calls in self.preemptible.items() if kinds[lane] == "async" for ref in calls)
+        reservations = map(self._ready_index.slots.reservation, refs)
+        return [call for call in reservations if call is not None and call.options.resources]
+
+    def coroutines_blocking(self, window: ShardWindow, now_us: int) -> list[Reservation]:
+        """Return the coroutines whose resources the window's head would get by preemption, if they were processes."""
+        head = window.head()
+        shard = window.shard
+        if head is None:
+            return []
+        options = self._options(head, shard.handler)
+        limiters = self._arbiter.limiters.of(shard, window.lane)
+        full_limiters = [limiter for limiter in limiters if not fits_after(limiter, options, ())]
+        lower = [
+            call
+            for call in self.coroutines_with_resources()
+            if (state := call.yield_state) and state.priority_class < shard.priority_class and state.key > head.key
+            if dict(call.options.resources).keys() & dict(options.resources).keys()
+            if any(call in limiter.reservations for limiter in full_limiters)
+        ]
+        room = self._ready_index.slots.room(window.lane, shard.priority_class)
+        room += sum(call.lane == window.lane and not call.released_for for call in lower)
+        if not lower or room <= 0:
+            return []
+        return lower if self._arbiter.fits(shard, window.lane, options, now_us, after=set(lower)) else []
 
     def _blockers(self, window: ShardWindow, reservations: list[Reservation], now_us: int) -> list[Reservation]:
         """Return the calls that must end, besides those already preempted, for the window's head to start.

@@ -5,6 +5,7 @@ from collections import Counter
 from wsaios.kernel.ports.engine import AttemptRef
 from wsaios.kernel.states import State
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.components.executor.preemption import KEEPS_RESOURCES
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.pauses import Pauses
 from wsaios.scheduler.core.dispatch.starter import GAVE_WAY
@@ -21,6 +22,7 @@ class Preemptor:
         self._arbiter = table.executor.arbiter
         self._pauses = pauses
         self._parking = parking
+        self._warned_lanes: set[str] = set()
 
     def preempt(self, lane: str) -> None:
         """Preempt calls of lower priority classes for waiting tasks. Slots are freed when the engine confirms."""
@@ -56,8 +58,11 @@ class Preemptor:
         """Preempt processes that hold limit capacity needed by a task of a higher class. Return their lanes."""
         preemption = self._executor.preemption
         now_us = self._table.now_us
-        displaced = preemption.displaced(now_us, self._pauses.allows_window) if preemption.any else None
+        if not preemption.any:
+            return []
+        displaced = preemption.displaced(now_us, self._pauses.allows_window)
         if displaced is None:
+            self._warn_of_coroutines()
             return []
         window, victims = displaced
         self._arbiter.claim(window, now_us)
@@ -66,6 +71,18 @@ class Preemptor:
         # A victim that started in this step has already released its capacity and its slot.
         self._arbiter.needs_wake = True
         return [lane for lane, _ in victims]
+
+    def _warn_of_coroutines(self) -> None:
+        """Warn, once for each lane, when a preemptible coroutine keeps a resource from a task of a higher class."""
+        preemption = self._executor.preemption
+        holders = [call for call in preemption.coroutines_with_resources() if call.lane not in self._warned_lanes]
+        for window in preemption.first_waiters(holders, self._pauses.allows_window):
+            for call in preemption.coroutines_blocking(window, self._table.now_us):
+                if call.lane not in self._warned_lanes:
+                    self._warned_lanes.add(call.lane)
+                    self._table.warn(
+                        KEEPS_RESOURCES, handler=call.shard.handler, lane=call.lane, waiting=window.shard.handler
+                    )
 
     def _slots_wanted(self, window: ShardWindow, lane: str, rows: int, granted: Counter[object]) -> int:
         """Return how many slots a window could use now, if the filters allow it `rows` tasks.

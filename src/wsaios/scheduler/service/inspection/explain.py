@@ -13,6 +13,7 @@ from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
 from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Flag, Shard, Task, keyed
 from wsaios.kernel.views import amount, moment
+from wsaios.scheduler.components.executor.preemption import KEEPS_RESOURCES
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 
@@ -223,6 +224,8 @@ def parked(core: Core, view: TaskView, task: Task, now_us: int) -> Blocker | Non
         is_behind_other = head is not None and head.id != task.id and head.body.options != task.body.options
         prefix = f"{encode(head.id)} is ahead of it and is waiting: " if head is not None and is_behind_other else ""
         detail = f"{prefix}{block.detail}{_held_by(block.holders)}"
+        if core.executor.preemption.coroutines_blocking(window, max(now_us, core.table.now_us)):
+            detail += f"; {KEEPS_RESOURCES}"
         return (
             Blocker("limit", detail, "limit", block.on) if block.exhausted and not prefix else Blocker("limit", detail)
         )
