@@ -329,7 +329,7 @@ export const CHINESE = {
   "Results": "结果",
   "Results of the steps before it": "前序步骤的结果",
   "Resume": "继续",
-  "Retries": "重试次数",
+  "Retries of the whole run": "整个运行的重试次数",
   "Retry": "重试",
   "Reuse earlier answers to the same prompts, such as those of a trial": "复用相同提示词已有的回答，例如试运行的回答",
   "Reused": "已复用",

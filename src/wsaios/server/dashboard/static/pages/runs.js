@@ -128,7 +128,7 @@ function wholeRunPage({ root, id, signal }) {
           [t("Tenant"), run.tenant],
           [t("Submitted"), moment(run.created_at)],
           [t("Duration"), lengthOf(run)],
-          [t("Retries"), run.tries],
+          [t("Retries of the whole run"), run.tries],
           [t("Parent"), workLink(run.parent)],
           [t("Tokens"), run.usage && number(run.usage.tokens)],
           [t("Cost"), run.usage && cost(run.usage)],
