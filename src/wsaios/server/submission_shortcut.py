@@ -6,10 +6,11 @@ from starlette import types as asgi
 
 from wsaios.kernel.errors import Unacknowledged
 from wsaios.scheduler.api.requests import SubmitOne
+from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.server.app import Server
 from wsaios.server.front_ends.messages import Submission
 from wsaios.server.front_ends.submissions import PATH, is_submission, send_accepted, valid_submission
-from wsaios.server.front_ends.submitter import check_submission, may_skip_app
+from wsaios.server.front_ends.submitter import check_submission, is_uninstrumented, may_skip_app
 from wsaios.server.rest.bodies import HAS_ARRIVED, HeldBody
 from wsaios.server.rest.gateway import Gateway
 from wsaios.server.rest.headers import credentials_in
@@ -22,15 +23,16 @@ class SubmissionShortcut:
 
     def __init__(self, server: Server) -> None:
         self._server = server
+        self._traces = view_of(server.scheduler).registry.traces
 
     async def __call__(self, scope: asgi.Scope, receive: asgi.Receive, send: asgi.Send) -> None:
         """Answer a request."""
-        if not (HAS_ARRIVED in scope and is_submission(scope) and may_skip_app(self._server)):
+        if not (HAS_ARRIVED in scope and is_submission(scope) and self._is_unobserved()):
             await self._server.app(scope, receive, send)
             return
         event = await receive()
         submission = valid_submission(scope, event.get("body", b""))
-        if submission is None:
+        if submission is None or self._needs_span(scope, submission):
             await self._server.app(scope, _repeating(event, receive), send)
             return
         gateway = self._server.gateway
@@ -45,6 +47,23 @@ class SubmissionShortcut:
             await problem_response(error)(scope, receive, send)
         else:
             await send_accepted(send, task)
+
+    def _is_unobserved(self) -> bool:
+        """Return whether nothing has to see a submission, apart from the scheduler's own traces."""
+        return may_skip_app(self._server) if self._traces is None else is_uninstrumented(self._server)
+
+    def _needs_span(self, scope: asgi.Scope, submission: Submission) -> bool:
+        """Return whether the app has to trace a submission. If it is not sampled, pass that decision to its task."""
+        if self._traces is None:
+            return False
+        trace = self._traces.draw_trace(scope["headers"])
+        if trace is None:
+            return True
+        if trace.sampled:
+            self._traces.begin_with(trace)
+        elif submission.options.get("traceparent") is None:
+            submission.options["traceparent"] = trace.traceparent
+        return trace.sampled
 
 
 async def _submit(gateway: Gateway, scope: asgi.Scope, submission: Submission) -> int:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import socket
 import subprocess
 import sys
 import threading
@@ -12,6 +13,7 @@ import pytest
 import wsaios
 from tests.polling import eventually
 from tests.servers.otlp import collecting, tree
+from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Context, Scheduler
 from wsaios.monitoring.traces import export
 
@@ -111,6 +113,37 @@ async def test_the_ratio_samples_whole_traces_and_an_invalid_traceparent_starts_
     assert 50 < len(traces) < 150
     assert {span.trace for span in collector.spans} == traces
     assert all(tree(collector.of(trace)) == ECHO for trace in traces)
+
+
+@pytest.mark.slow
+async def test_a_submission_to_the_service_is_sampled_once_for_its_request_and_its_task(collector, tmp_path):
+    (tmp_path / "wsaios.toml").write_text(f'[traces]\nendpoint = "{collector.url}"\nsample_ratio = 0.5\n')
+    (tmp_path / "jobs.py").write_text("async def echo(context):\n    return context.traceparent\n")
+
+    def traceparent_of_task(headers=(), **options):
+        body = json.dumps({"handler": "jobs:echo", **options})
+        lines = ["POST /api/v1/tasks HTTP/1.0", f"Authorization: Bearer {ADMIN_KEY}", f"Content-Length: {len(body)}"]
+        # In one piece, because only a request that has arrived whole can skip the app.
+        with socket.create_connection(("127.0.0.1", server.http.base_url.port)) as connection:
+            connection.sendall("\r\n".join([*lines, *headers, "", body]).encode())
+            with connection.makefile() as answer:
+                task_id = json.loads(answer.readlines()[-1])["id"]
+        return server.http.get(f"/tasks/{task_id}?wait=60").json()["result"]
+
+    def traces_with(name):
+        return {span.trace for span in list(collector.spans) if span.name == name}
+
+    with Served(tmp_path, "--handler", "jobs:echo", env={"OTEL_BSP_SCHEDULE_DELAY": "50"}) as server:
+        for _ in range(10):
+            assert TRACE in traceparent_of_task([f"traceparent: {PARENT}"])
+        given = [traceparent_of_task() for _ in range(300)]
+        sampled = {traceparent.split("-")[1] for traceparent in given if traceparent.endswith("-01")}
+        assert 100 < len(sampled) < 200
+        await eventually(
+            lambda: traces_with("task jobs:echo") == traces_with("POST /api/v1/tasks") == {TRACE, *sampled}
+        )
+        for _ in range(10):
+            assert TRACE in traceparent_of_task(traceparent=PARENT)
 
 
 async def test_a_replay_is_a_second_span_and_failures_show_only_their_kind(traced, collector):

@@ -3,8 +3,9 @@
 import asyncio
 import os
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Final
 
 from wsaios.kernel.errors import MissingExtra
@@ -13,12 +14,14 @@ from wsaios.kernel.trace import TraceContext
 from wsaios.kernel.version import __version__
 
 try:
-    from opentelemetry import trace
+    from opentelemetry import metrics, propagate, trace
     from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
+    from opentelemetry.sdk.metrics import MeterProvider
     from opentelemetry.sdk.resources import SERVICE_NAME, OTELResourceDetector, Resource
     from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
-    from opentelemetry.sdk.trace.sampling import ParentBasedTraceIdRatio
+    from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
+    from opentelemetry.sdk.trace.sampling import ParentBasedTraceIdRatio, TraceIdRatioBased
     from opentelemetry.sdk.util.instrumentation import InstrumentationScope
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 except ModuleNotFoundError as error:
@@ -32,6 +35,15 @@ _SCOPE: Final = InstrumentationScope("wsaios", __version__)
 _SAMPLED: Final = trace.TraceFlags(trace.TraceFlags.SAMPLED)
 _UNSET: Final = trace.Status()
 _ERROR: Final = trace.Status(trace.StatusCode.ERROR)
+_DRAWN_IDS: Final[ContextVar[list[int] | None]] = ContextVar("wsaios_drawn_trace_ids", default=None)
+"""A list, so that an id is used once even if the context is copied."""
+
+
+class _IdGenerator(RandomIdGenerator):
+    def generate_trace_id(self) -> int:
+        """Return the id that was drawn for the current request, if any, or else a new one."""
+        drawn = _DRAWN_IDS.get()
+        return drawn.pop() if drawn else super().generate_trace_id()
 
 
 class Exporter(SpanProcessor):
@@ -46,7 +58,11 @@ class Exporter(SpanProcessor):
         self._url = url
         named = SERVICE_NAME in OTELResourceDetector().detect().attributes
         self._resource = Resource.create({} if named else {SERVICE_NAME: "wsaios"})
-        self.provider = TracerProvider(ParentBasedTraceIdRatio(ratio), self._resource, shutdown_on_exit=False)
+        self._ids = _IdGenerator()
+        self._sampled_below = TraceIdRatioBased(ratio).bound
+        self.provider = TracerProvider(
+            ParentBasedTraceIdRatio(ratio), self._resource, shutdown_on_exit=False, id_generator=self._ids
+        )
         self.provider.add_span_processor(self)
         self._tracer = self.provider.get_tracer(_SCOPE.name, _SCOPE.version)
         self._queue: BatchSpanProcessor | None = None
@@ -97,6 +113,22 @@ class Exporter(SpanProcessor):
                 instrumentation_scope=_SCOPE,
             )
         )
+
+    def draw_trace(self, headers: Iterable[tuple[bytes, bytes]]) -> TraceContext | None:
+        """Choose the trace that an HTTP request begins, and whether it is sampled, without the cost of a span.
+
+        Return None if its headers may continue a trace, or if the application records metrics of every request.
+        """
+        fields = {field.lower().encode() for field in propagate.get_global_textmap().fields}
+        if any(name in fields for name, _ in headers) or isinstance(metrics.get_meter_provider(), MeterProvider):
+            return None
+        trace_id = self._ids.generate_trace_id()
+        is_sampled = trace_id & TraceIdRatioBased.TRACE_ID_LIMIT < self._sampled_below
+        return TraceContext(trace_id, self._ids.generate_span_id(), is_sampled)
+
+    def begin_with(self, drawn: TraceContext) -> None:
+        """Give a drawn trace to the next root span of this asyncio task, so that the request is not sampled twice."""
+        _DRAWN_IDS.set([drawn.trace_id])
 
     @contextmanager
     def serving_rpc(self, method: str, metadata: Mapping[str, str]) -> Iterator[None]:

@@ -25,15 +25,20 @@ from wsaios.server.rest.problems import problem_response
 from wsaios.server.rest.route_cache import RouteCache
 from wsaios.server.rest.routing import log_failure
 
-_TRACERS: Final = ("opentelemetry.sdk", "sentry_sdk", "ddtrace", "newrelic", "elasticapm")
+_TRACERS: Final = ("opentelemetry.instrumentation", "sentry_sdk", "ddtrace", "newrelic", "elasticapm")
 """Libraries that can record each request of a FastAPI app without a middleware that the app lists."""
 
 
 def may_skip_app(server: Server) -> bool:
     """Return whether no middleware and no tracer has to see a submission."""
-    is_traced = view_of(server.scheduler).registry.traces is not None or not sys.modules.keys().isdisjoint(_TRACERS)
+    is_traced = view_of(server.scheduler).registry.traces is not None or "opentelemetry.sdk" in sys.modules
+    return not is_traced and is_uninstrumented(server)
+
+
+def is_uninstrumented(server: Server) -> bool:
+    """Return whether nothing but FastAPI's own telemetry may have to see a submission."""
     classes: list[object] = [middleware.cls for middleware in server.app.user_middleware]
-    return classes == [RouteCache] and not is_traced
+    return classes == [RouteCache] and sys.modules.keys().isdisjoint(_TRACERS)
 
 
 async def check_submission(gateway: Gateway, guard: Guard, submission: Submission, held: HeldBody) -> None:
