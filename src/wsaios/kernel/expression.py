@@ -49,3 +49,10 @@ class Expressions(Protocol):
         Raises:
             InvalidExpression: the source is invalid, or evaluating it could exceed the cost limit.
         """
+
+
+class RuleExpressions(Expressions, Protocol):
+    """An expression language that can tell which parts of a long list a condition needs."""
+
+    def element_reads(self, source: str, reference: Reference) -> set[tuple[str, ...]]:
+        """Return the paths that are read in the elements of the list at `reference`. An empty path means all."""

@@ -29,7 +29,7 @@ async def held_goal(scheduler):
 async def test_a_rule_finds_the_last_of_ten_thousand_entities(scheduler, when):
     scheduler.relations.add_entity("home", "site", rank=99)
     for number in range(10_000):
-        scheduler.relations.add_entity(f"page-{number}", "page", rank=3, tone="plain")
+        scheduler.relations.add_entity(f"page-{number}", "page", rank=3, text="word " * 400)
     scheduler.relations.update_entity("page-9999", rank=25.5)
     scheduler.rules.add("poor", when=when, then={"forbid": "add"})
     goal = await held_goal(scheduler)

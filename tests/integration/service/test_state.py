@@ -65,3 +65,8 @@ def test_a_client_reaches_the_state_through_the_service(served):
         assert [each.value for each in client.state_history(key)] == [1]
     with Client(served.url, api_key=served.new_key(unique(), "admin")) as other, pytest.raises(Forbidden):
         other.state.get(key)
+
+
+def test_a_bare_value_is_refused_with_the_form_that_the_body_needs(http):
+    for bare in (5, {"rank": 5}):
+        assert '{"value": …}' in problem(http.put("/state/bare", json=bare), 422)["detail"]

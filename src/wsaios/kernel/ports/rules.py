@@ -1,6 +1,6 @@
 """What the rules read, and the verdict that they return for a goal."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Literal, Protocol
 
 import msgspec
@@ -32,8 +32,8 @@ class RelationReader(Protocol):
     def entity(self, eid: str) -> Any:
         """Return an entity's type and attributes, or None."""
 
-    def of_type(self, etype: str) -> Sequence[Any]:
-        """Return the entities of a type, each with its id, type and attributes."""
+    def of_type(self, etype: str, attrs: Collection[str] | None = None) -> Sequence[Any]:
+        """Return the entities of a type, each with its id, type and attributes, or only those in `attrs`."""
 
     def closure(self, eid: str) -> Mapping[str, int]:
         """Return the entities that links lead to from `eid`, each with its least number of hops."""

@@ -101,9 +101,9 @@ class RelationsClient(_ComponentClient):
         """Return entities and links; see `RelationStore.query`."""
         return dict(await self._call("query", eid, ltype))
 
-    async def of_type(self, etype: str) -> list[dict[str, Any]]:
-        """Return all entities of a type, each as ``{"id", "type", "attrs"}``."""
-        return list(await self._call("of_type", etype))
+    async def of_type(self, etype: str, attrs: Sequence[str] | None = None) -> list[dict[str, Any]]:
+        """Return all entities of a type; see `RelationStore.of_type`."""
+        return list(await self._call("of_type", etype, attrs))
 
     async def list_entities(
         self, *, etype: str | None = None, prefix: str = "", after: str = "", limit: int = 100

@@ -10,6 +10,7 @@ from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression, InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression, Reference
 from wsaios.scheduler.expressions.cost import MAX_LENGTH, MAX_STEPS, admit, check, steps_to_read, weigh
+from wsaios.scheduler.expressions.elements import element_reads
 from wsaios.scheduler.expressions.faults import fault_of, reason_of
 from wsaios.scheduler.expressions.indexing import Picking
 from wsaios.scheduler.expressions.pieces import Piecewise, pipes_in
@@ -70,6 +71,10 @@ class Cel:
         if self._piece_steps and isinstance(expression, CelExpression) and expression.pipes:
             return Piecewise(expression, expression.pipes, self._compile_cached, lambda: self.spent, self._piece_steps)
         return expression
+
+    def element_reads(self, source: str, reference: Reference) -> set[tuple[str, ...]]:
+        """Return the paths that are read in the elements of the list at `reference`. An empty path means all."""
+        return element_reads(source, reference)
 
     def _compile_cached(self, source: str) -> Expression:
         """Return the fastest form of an expression: a `Chain`, a `Picking`, or what the library compiles."""

@@ -1,6 +1,6 @@
 """A store of entities and directed links. A link is identified by its source, destination and type."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import partial
 from heapq import nsmallest
 from itertools import islice
@@ -179,9 +179,11 @@ class RelationStore:
         known = self._entities.get(eid)
         return None if known is None else _entity_view(known)
 
-    def of_type(self, etype: str) -> list[ListedEntity]:
-        """Return all entities of a type, each as ``{"id", "type", "attrs"}``."""
-        return [_listed_entity(eid, entity) for eid, entity in self._entities.items() if entity.type == etype]
+    def of_type(self, etype: str, attrs: Collection[str] | None = None) -> list[ListedEntity]:
+        """Return all entities of a type, each as ``{"id", "type", "attrs"}``. `attrs` selects attributes."""
+        if isinstance(attrs, str):
+            raise InvalidInput("attrs", f"must be a list of names, such as [{attrs!r}]")
+        return [_listed_entity(eid, entity, attrs) for eid, entity in self._entities.items() if entity.type == etype]
 
     def list_entities(
         self, *, etype: str | None = None, prefix: str = "", after: str = "", limit: int = 100
@@ -367,8 +369,10 @@ def _entity_view(entity: _Entity) -> EntityView:
     return {"type": entity.type, "attrs": _copied_dict(entity.attrs)}
 
 
-def _listed_entity(eid: str, entity: _Entity) -> ListedEntity:
-    return {"id": eid, "type": entity.type, "attrs": _copied_dict(entity.attrs)}
+def _listed_entity(eid: str, entity: _Entity, names: Collection[str] | None = None) -> ListedEntity:
+    wanted = entity.attrs if names is None else names
+    attrs = {name: copied(entity.attrs[name]) for name in wanted if name in entity.attrs}
+    return {"id": eid, "type": entity.type, "attrs": attrs}
 
 
 def _link_view(link: _Link) -> LinkView:

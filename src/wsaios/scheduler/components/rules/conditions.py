@@ -1,7 +1,7 @@
 """Incremental evaluation of conditions: a rule is evaluated again only if something that it reads has changed."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -31,6 +31,14 @@ class Results(msgspec.Struct):
     relations_revision: int | None = None
 
 
+class _Evaluation(NamedTuple):
+    """The outcome of a condition. `inputs` is the JSON of what it has read, if that includes a list of entities."""
+
+    holds: bool
+    error: str = ""
+    inputs: bytes = b""
+
+
 class Conditions:
     """The conditions of a fixed set of rules, indexed by the paths that they read, with their results by goal."""
 
@@ -40,6 +48,7 @@ class Conditions:
         self._reading_at: dict[_Path, list[str]] = {}
         self._reading_below: dict[_Path, list[str]] = {}
         self._results: dict[str, Results] = {}
+        self._last_evaluations: dict[str, _Evaluation] = {}
         for rule in self._rules.values():
             for path in rule.reads:
                 self._reading_at.setdefault(path, []).append(rule.name)
@@ -69,7 +78,7 @@ class Conditions:
                 stale.update(self._reading_at.get(path[:length], ()))
         graph = _RelationsView(relations)
         for name in stale:
-            _evaluate(self._rules[name], results, graph)
+            _evaluate(self._rules[name], results, graph, self._last_evaluations)
         return results
 
     def view(self, rule: Rule) -> RuleView:
@@ -93,16 +102,18 @@ class _RelationsView:
         self._relations = relations
         self._whole_graph: dict[str, Any] | None = None
         self._reach: dict[str, dict[str, float]] = {}
-        self._by_type: dict[str, Sequence[Any]] = {}
 
-    def view(self, paths: Iterable[_Path]) -> dict[str, Any]:
-        """Return the parts of the graph at these paths, such as ``("reach", "site")`` or ``("links",)``."""
+    def view(self, paths: Iterable[_Path], attributes: frozenset[str] | None) -> dict[str, Any]:
+        """Return the parts of the graph at these paths, such as ``("reach", "site")`` or ``("links",)``.
+
+        The entities under ``by_type`` have only these `attributes`, unless that is None.
+        """
         view: dict[str, Any] = {"entities": {}, "reach": {}, "by_type": {}}
         for part, *keys in paths:
             if part == "reach":
                 view[part][keys[0]] = self._reach_from(keys[0])
             elif part == "by_type":
-                view[part][keys[0]] = self._of_type(keys[0])
+                view[part][keys[0]] = self._relations.of_type(keys[0], attributes)
             elif part == "entities" and keys:
                 if (entity := self._relations.entity(keys[0])) is not None:
                     view[part][keys[0]] = entity
@@ -110,11 +121,6 @@ class _RelationsView:
                 self._whole_graph = self._whole_graph or self._relations.query()
                 view[part] = self._whole_graph[part]
         return view
-
-    def _of_type(self, etype: str) -> Sequence[Any]:
-        if etype not in self._by_type:
-            self._by_type[etype] = self._relations.of_type(etype)
-        return self._by_type[etype]
 
     def _reach_from(self, start: str) -> dict[str, float]:
         """Return the entities that can be reached from `start`, each with a weight that falls with its distance."""
@@ -145,23 +151,34 @@ def _update_inputs(results: Results, goal: dict[str, JsonValue], outcomes: JsonV
         yield from (("state", *key.split(".")) for key in set(keys))
 
 
-def _evaluate(rule: Rule, results: Results, graph: _RelationsView) -> None:
+def _evaluate(rule: Rule, results: Results, graph: _RelationsView, last_evaluations: dict[str, _Evaluation]) -> None:
     context: dict[str, Any] = {
         "goal": results.goal,
         "outcomes": results.outcomes,
         "state": results.state.view(path[1:] for path in rule.reads if path[0] == "state"),
-        "relations": graph.view(path[1:] for path in rule.reads if path[0] == "relations"),
+        "relations": graph.view((path[1:] for path in rule.reads if path[0] == "relations"), rule.attributes),
     }
+    if context["relations"]["by_type"]:
+        # A loop over many entities is slow. Do not repeat it for each goal, or after a change elsewhere in the graph.
+        inputs = msgspec.json.encode({path[0]: context[path[0]] for path in rule.reads})
+        if rule.name not in last_evaluations or last_evaluations[rule.name].inputs != inputs:
+            last_evaluations[rule.name] = _evaluation(rule, context)._replace(inputs=inputs)
+        evaluation = last_evaluations[rule.name]
+    else:
+        evaluation = _evaluation(rule, context)
     results.fired.discard(rule.name)
     results.errors.pop(rule.name, None)
+    if evaluation.error:
+        results.errors[rule.name] = evaluation.error
+    if evaluation.holds or (evaluation.error and rule.on_error == "fire"):
+        results.fired.add(rule.name)
+
+
+def _evaluation(rule: Rule, context: Mapping[str, JsonValue]) -> _Evaluation:
     try:
         value = rule.when.evaluate(context)
     except ExpressionFailed as error:
-        results.errors[rule.name] = str(error)
-    else:
-        if value is True:
-            results.fired.add(rule.name)
-        elif value is not False:
-            results.errors[rule.name] = f"the condition must be true or false, not {value!r:.80}"
-    if rule.name in results.errors and rule.on_error == "fire":
-        results.fired.add(rule.name)
+        return _Evaluation(holds=False, error=str(error))
+    if isinstance(value, bool):
+        return _Evaluation(holds=value)
+    return _Evaluation(holds=False, error=f"the condition must be true or false, not {value!r:.80}")

@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Any, Final, NotRequired, TypedDict
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.expression import Expressions
+from wsaios.kernel.expression import RuleExpressions
 from wsaios.kernel.ports.rules import OnError, RelationReader, RuleView, StateReader, Verdict
 from wsaios.scheduler.components.rules.conditions import TRANSITIVE_WEIGHT, Conditions
 from wsaios.scheduler.components.rules.rule import Rule, compile_rule
@@ -49,7 +49,9 @@ class RuleEngine:
     `revision` changes whenever the set of rules does, and then `changed` is called.
     """
 
-    def __init__(self, *, expressions: Expressions | None = None, changed: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, *, expressions: RuleExpressions | None = None, changed: Callable[[], None] = lambda: None
+    ) -> None:
         self._expressions = expressions
         self._changed = changed
         self._rules: dict[str, Rule] = {}

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import bounded, checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.expression import Expression, Expressions
+from wsaios.kernel.expression import Expression, RuleExpressions
 from wsaios.kernel.ports.rules import Narrowing, OnError, RuleEvent
 from wsaios.kernel.task import NAME_LENGTH
 
@@ -44,6 +44,7 @@ class Rule(msgspec.Struct, frozen=True):
         source: The file that defines it, or empty.
         reads: The paths that `when` reads.
         then: Its effects as the user wrote them.
+        attributes: The attributes that `when` reads from the entities in ``by_type``, or None if it may read any.
     """
 
     name: str
@@ -57,9 +58,10 @@ class Rule(msgspec.Struct, frozen=True):
     emit: RuleEvent | None
     then: dict[str, Any]
     on_error: OnError
+    attributes: frozenset[str] | None
 
 
-def compile_rule(given: object, source: str, number: int, expressions: Expressions) -> Rule:
+def compile_rule(given: object, source: str, number: int, expressions: RuleExpressions) -> Rule:
     """Compile the dict that defines a rule. `number` identifies a rule without a name in errors.
 
     Raises:
@@ -75,7 +77,7 @@ def compile_rule(given: object, source: str, number: int, expressions: Expressio
         raise InvalidInput(where, str(error)) from None
 
 
-def _compiled(definition: Any, source: str, expressions: Expressions) -> Rule:
+def _compiled(definition: Any, source: str, expressions: RuleExpressions) -> Rule:
     given = msgspec.convert(definition, _RuleInput)
     then = given.then
     if then == _Then():
@@ -107,7 +109,16 @@ def _compiled(definition: Any, source: str, expressions: Expressions) -> Rule:
         event,
         definition["then"],
         given.on_error,
+        _attributes_read(when, expressions),
     )
+
+
+def _attributes_read(when: Expression, expressions: RuleExpressions) -> frozenset[str] | None:
+    lists = [reference for reference in when.references if reference.path[:2] == ("relations", "by_type")]
+    paths = {path for reference in lists for path in expressions.element_reads(when.source, reference)}
+    if () in paths or ("attrs",) in paths:
+        return None
+    return frozenset(path[1] for path in paths if path[0] == "attrs")
 
 
 def _checked_names(field: str, given: Iterable[str]) -> list[str]:
