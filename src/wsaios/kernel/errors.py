@@ -10,7 +10,7 @@ WsaiosError
 │   │   ├── InvalidExpression   an error in an expression
 │   │   └── InvalidDefinition   all flaws in a workflow definition
 │   ├── UnknownTask · UnknownBatch · UnknownRun · UnknownWorkflow · UnknownHandler · UnknownLane
-│   ├── UnknownModel · UnknownGoal · UnknownTrigger · UnknownWorker
+│   ├── UnknownModel · UnknownGoal · UnknownCycle · UnknownTrigger · UnknownWorker
 │   ├── IdempotencyConflict
 │   ├── VersionConflict    a state key does not have the expected version
 │   ├── NotPossible        the operation is not allowed in the current state
@@ -256,6 +256,14 @@ class UnknownGoal(CallerError, LookupError):
     def __init__(self, goal_id: str) -> None:
         super().__init__(f"no goal {goal_id!r}; use an id that `add` returned")
         self.goal_id = goal_id
+
+
+class UnknownCycle(CallerError, LookupError):
+    """Feedback names a task or run that belongs to no stored cycle of a goal with the option `feedback`."""
+
+    def __init__(self, task_id: str) -> None:
+        super().__init__(f"{task_id!r:.80} is unknown: no stored cycle of a goal with feedback has this task or run")
+        self.task_id = task_id
 
 
 class UnknownTrigger(CallerError, LookupError):

@@ -6,28 +6,56 @@ import msgspec
 import typer
 
 from wsaios.cli.connect import open_client
-from wsaios.cli.goal.options import AddOptions
+from wsaios.cli.goal.options import AddOptions, FeedbackOptions, GoalArgument, UpdateOptions
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import print_json, print_lines, printable
+from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
 if TYPE_CHECKING:
     from wsaios.kernel.goals.goal import GoalView
     from wsaios.sdk.remote.client import Client
 
-GoalArgument = Annotated[str, typer.Argument(metavar="GOAL", help="The id or the description of a goal.")]
-
 goal = typer.Typer(name="goal", help="Set goals, and see how the scheduler pursues them.", no_args_is_help=True)
 
 
 def _add(given: AddOptions) -> None:
-    """Add a goal, or update the one with the same description. The leader pursues it."""
+    """Add a goal, or replace the options of the one with the same description. The leader pursues it."""
     with open_client(given.ledger, as_json=given.as_json) as client:
         _print(client.goals.get(client.goals.add(given.desc, given.priority, **given.options())), as_json=given.as_json)
 
 
+def _update(given: UpdateOptions) -> None:
+    """Change only the given options of a goal. They stay changed until its program declares other values for them."""
+    with open_client(given.ledger, as_json=given.as_json) as client:
+        key = _find(client, given.name)["id"]
+        client.goals.update(key, **given.options())
+        _print(client.goals.get(key), as_json=given.as_json)
+
+
+def _feedback(given: FeedbackOptions) -> None:
+    """Score cycles with the values in a table. If rows are refused, the others are recorded and the status is 1."""
+    from wsaios.cli.goal.feedback import send_table
+    from wsaios.tables.options import TableOptions
+
+    with open_client(given.ledger, as_json=given.as_json) as client:
+        summary = send_table(client, given.file, msgspec.convert(given, TableOptions, from_attributes=True))
+    if given.as_json:
+        print_json(summary)
+    else:
+        for note in summary.notes:
+            print_stderr(printable(note))
+        for refusal in summary.refused:
+            print_stderr(printable(f"{given.file}, {refusal.place}: {refusal.reason}"))
+        print_lines([summary.line()])
+    if summary.refused:
+        raise typer.Exit(1)
+
+
 goal.command("add")(command_of(_add, AddOptions, "add"))
+goal.command("update")(command_of(_update, UpdateOptions, "update"))
+goal.command("feedback")(command_of(_feedback, FeedbackOptions, "feedback"))
 
 
 @goal.command("list")
@@ -49,11 +77,17 @@ def list_goals(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> N
 def show(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show a goal and the settings that it has tried, and draw its metric over the last 1,000 cycles."""
     from wsaios.cli.goal.views import chart, goal_fields, setting_lines
-    from wsaios.kernel.goals.report import REPORTED_CYCLES, tried_settings
+    from wsaios.kernel.goals.report import REPORTED_CYCLES, needs_earlier, tried_settings
 
     with open_client(ledger, as_json=as_json) as client:
         goal = _find(client, name)
-        cycles = client.goal_cycles(goal["id"], limit=REPORTED_CYCLES)[::-1]
+        cycles = client.goal_cycles(goal["id"], limit=REPORTED_CYCLES)
+        while needs_earlier(goal, cycles):
+            earlier = client.goal_cycles(goal["id"], before=cycles[-1].number, limit=REPORTED_CYCLES)
+            if not earlier:
+                break
+            cycles += earlier
+        cycles.reverse()
         tried = tried_settings(goal, cycles)
         if as_json:
             history = [{"cycle": cycle.number, "ended_us": cycle.ended_us, "value": cycle.value} for cycle in cycles]
@@ -117,6 +151,8 @@ def resume(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 def finish(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Abandon a goal. Its cycles stay in the ledger."""
     _act("finish", name, ledger, as_json=as_json)
+    if not as_json:
+        print_stderr("a program that declares this goal reopens it when it starts; `wsaios goal pause` outlasts that")
 
 
 def _act(verb: str, name: str, ledger: str | None, *, as_json: bool) -> None:

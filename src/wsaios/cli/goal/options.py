@@ -1,18 +1,21 @@
-"""The options of ``wsaios goal add``."""
+"""The options of ``wsaios goal add``, ``update`` and ``feedback``."""
 
+from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
 import typer
 
+from wsaios.cli import table_options
 from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.kernel.errors import InvalidInput
 
+GoalArgument = Annotated[str, typer.Argument(metavar="GOAL", help="The id or the description of a goal.")]
 
-class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of ``wsaios goal add``, one field each."""
 
-    desc: Annotated[str, typer.Argument(metavar="DESCRIPTION", help="What the goal is for. It identifies the goal.")]
+class _GoalFlags(msgspec.Struct, frozen=True, kw_only=True):
+    """The options that ``add`` and ``update`` share, one field each."""
+
     metric: Annotated[
         str | None,
         typer.Option("--metric", metavar="KEY|CEL", help="A state key, or an expression such as result.accuracy."),
@@ -61,7 +64,9 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
     sampler: Annotated[
         str | None, typer.Option("--sampler", metavar="NAME", help="ga, tpe, bandit or random. Default: ga.")
     ] = None
-    tenant: Annotated[str, typer.Option("--tenant", help="The tenant of the goal and its tasks.")] = "default"
+    feedback: Annotated[
+        bool, typer.Option("--feedback", help="Score each cycle by the values that are reported for it later.")
+    ] = False
     others: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="OPTION=VALUE", help="Another option, such as time_weight=0 or confirm=5."),
@@ -70,7 +75,7 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
     as_json: JsonOption = False
 
     def options(self) -> dict[str, Any]:
-        """Return the keyword arguments of `GoalQueue.add`.
+        """Return the given options as keyword arguments, without the priority.
 
         Raises:
             InvalidInput: an option is malformed.
@@ -80,17 +85,70 @@ class AddOptions(msgspec.Struct, frozen=True, kw_only=True):
         named: list[dict[str, Any]] = [*strategies, *({"workflow": name} for name in self.workflow or ())]
         if params and not named:
             raise InvalidInput("--param", "needs --actions or --workflow")
-        given = {
-            name: getattr(self, name) for name in ("metric", "direction", "target", "weight", "deadline", "sampler")
+        flags = {
+            name: getattr(self, name)
+            for name in ("metric", "direction", "target", "weight", "deadline", "sampler", "cadence_s")
         }
-        given["strategies"] = [strategy | {"params": params} for strategy in named] + [
+        flags["strategies"] = [strategy | {"params": params} for strategy in named] + [
             *map(_value, self.strategy or ())
         ] or None
-        given["budget"] = {name: _value(text) for name, text in _pairs("--budget", self.budget)} or None
+        flags["feedback"] = self.feedback or None
+        flags["budget"] = {name: _value(text) for name, text in _pairs("--budget", self.budget)} or None
+        given = {name: value for name, value in flags.items() if value is not None}
         given |= {name: _value(text) for name, text in _pairs("--set", self.others)}
-        if given.keys() & {"self", "desc", "priority"}:
+        if given.keys() & {"self", "goal", "desc", "priority"}:
             raise InvalidInput("--set", "cannot set the description or the priority")
-        return {"cadence_s": self.cadence_s, "tenant": self.tenant} | {k: v for k, v in given.items() if v is not None}
+        return given
+
+
+class AddOptions(_GoalFlags, frozen=True, kw_only=True):
+    """The options of ``wsaios goal add``."""
+
+    desc: Annotated[str, typer.Argument(metavar="DESCRIPTION", help="What the goal is for. It identifies the goal.")]
+    tenant: Annotated[str, typer.Option("--tenant", help="The tenant of the goal and its tasks.")] = "default"
+
+    def options(self) -> dict[str, Any]:
+        """Return the keyword arguments of `GoalQueue.add`."""
+        given = super().options()
+        return {"tenant": self.tenant} | {name: value for name, value in given.items() if value is not None}
+
+
+class UpdateOptions(_GoalFlags, frozen=True, kw_only=True):
+    """The options of ``wsaios goal update``."""
+
+    name: GoalArgument
+    unset: Annotated[
+        list[str] | None,
+        typer.Option("--unset", metavar="OPTION", help="Restore the default of an option, such as target. Repeatable."),
+    ] = None
+
+    def options(self) -> dict[str, Any]:
+        """Return the keyword arguments of `GoalQueue.update`."""
+        given = super().options()
+        if self.priority is not None:
+            given["priority"] = self.priority
+        unset = dict.fromkeys(self.unset or ())
+        if both := unset.keys() & {*given, "goal"}:
+            raise InvalidInput("--unset", f"{min(both)} is also given a value")
+        return given | unset
+
+
+class FeedbackOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of ``wsaios goal feedback``."""
+
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="A table with the column task_id, and one for each value.")
+    ]
+    format: table_options.FormatOption = None
+    encoding: table_options.EncodingOption = None
+    delimiter: table_options.DelimiterOption = None
+    decimal: table_options.DecimalOption = None
+    header_line: table_options.HeaderLineOption = None
+    sheet: table_options.SheetOption = None
+    quoting: table_options.QuotingOption = None
+    skip: table_options.SkipOption = None
+    ledger: LedgerOption = None
+    as_json: JsonOption = False
 
 
 def _pairs(option: str, texts: list[str] | None) -> list[tuple[str, str]]:

@@ -40,6 +40,9 @@ class Owner(Protocol):
         With `for_model`, calls of models may also use its slot, but no others.
         """
 
+    def result_of(self, future: "Future[A]") -> "A":
+        """Block until a request is answered. Unless the owner is `in_process`, this works even on the event loop."""
+
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Call a method of the state or the relations, and block until it is answered, even on the event loop."""
 
@@ -56,6 +59,10 @@ class _Unconnected:
     def wait_in_slot(self, _attempts: Sequence[Attempt], **_: bool) -> "Future[None]":
         """Do nothing."""
         return Future()
+
+    def result_of(self, future: "Future[A]") -> "A":
+        """Block until a request is answered."""
+        return future.result()
 
     def call_component(self, _attempts: Sequence[Attempt], _call: ComponentCall) -> bytes:
         """Refuse the call."""

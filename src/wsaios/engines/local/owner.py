@@ -58,6 +58,10 @@ class LocalOwner:
         """Report that the call waits, until the returned future is cancelled."""
         return self._blocked.begin((attempts[0].task, attempts[0].fence), for_model=for_model)
 
+    def result_of(self, future: Future[A]) -> A:
+        """Block until a request is answered."""
+        return future.result()
+
     def call_component(self, _attempts: Sequence[Attempt], call: ComponentCall, /) -> bytes:
         """Call the method on the event loop. Like ``scheduler.state``, this also works after the call has ended."""
         self._tracker.check_usable("context.state")

@@ -98,7 +98,10 @@ class Channel:
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Send a call of the state or the relations, and wait for its answer, which follows its commit."""
-        future = self.ask(attempts, CallComponent(call))
+        return self.result_of(self.ask(attempts, CallComponent(call)))
+
+    def result_of(self, future: "Future[A]") -> A:
+        """Block until a request is answered. On the event loop, keep the worker's session alive meanwhile."""
         answered_s = time.monotonic()
         while threading.get_ident() == self._thread and not future.done():
             if self._keep_alive():

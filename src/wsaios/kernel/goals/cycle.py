@@ -11,6 +11,8 @@ CYCLES_KEPT: Final = 10_000
 """How many of a goal's latest cycles stay in the ledger."""
 WINDOW: Final = 200
 """How many of a goal's latest cycles stay in memory and inform its decisions."""
+MAX_VALUE: Final = 1e100
+"""Larger values of a metric could overflow in the optimizer's sums of squares."""
 _INTERRUPTED_IN_A_ROW: Final = 50
 
 
@@ -36,13 +38,17 @@ class Cycle(msgspec.Struct, kw_only=True):
         strategy: Identifies the strategy among those of the goal.
         tasks: The ids of its tasks, or of its workflow run.
         before: The metric when the cycle began.
-        value: The metric when the cycle ended.
+        value: The metric when the cycle ended, or the score from its feedback.
         error: Why the cycle failed or has no measurement; empty if it succeeded.
         interruption: Set if it failed while a service that it called was down or overloaded, or because the goal's
             budget ran out.
         seconds: The run time of its tasks.
         gain: The weighted change of the metric; positive is better.
         reward: The gain, minus the weighted time, tokens and cost.
+        feedback: The values that have been reported for it, or None if its goal takes no feedback.
+        inputs: With feedback, the parts of `result` and `results` that the metric reads.
+        steps: With feedback, the ids of the tasks of its workflow run.
+        score_error: Why it has no score, though all values have been reported.
     """
 
     number: int = 0
@@ -67,6 +73,15 @@ class Cycle(msgspec.Struct, kw_only=True):
     cost: float = 0.0
     gain: float = 0.0
     reward: float = 0.0
+    feedback: dict[str, float] | None = None
+    inputs: dict[str, Any] = {}
+    steps: list[str] = []
+    score_error: str = ""
+
+    @property
+    def awaits_feedback(self) -> bool:
+        """Whether its work has succeeded, but feedback has not given it a score yet."""
+        return self.feedback is not None and self.value is None and not self.error
 
 
 def recent(cycles: Iterable[Cycle]) -> list[Cycle]:

@@ -87,6 +87,8 @@ def is_cumulative(cycles: Sequence[Cycle], options: GoalOptions) -> bool:
 
     Unless the options say, it does if two cycles with the same setting give similar changes rather than similar values.
     """
+    if options.feedback:
+        return False
     if options.cumulative is not None:
         return options.cumulative
     groups: dict[bytes, list[tuple[float, float]]] = {}

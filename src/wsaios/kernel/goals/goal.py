@@ -14,6 +14,7 @@ VARIABLES: Final = ("state", "result", "results", "usage", "params")
 """What the expression of a metric can read."""
 _KEY: Final = re.compile(r"\w+(\.\w+)*")
 _VARIABLE: Final = re.compile(r"""(?<![\w."'])(state|results?)\b""")
+_FEEDBACK_NAME: Final = re.compile(r"""(?<![\w."'])feedback(?:\.(\w+)|\["([^"]+)"\]|\['([^']+)'\])""")
 
 GoalState = Literal["active", "paused", "reached", "expired", "abandoned"]
 GoalVerb = Literal["pause", "resume", "finish"]
@@ -49,6 +50,7 @@ class GoalOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
         settle_s: How long to wait after the actions for a metric in the state to change.
         timeout_s: How long a cycle may take before it is cancelled. Defaults to an hour for a goal with a metric.
         confirm: How many further trials of a setting must meet the target on average before the goal is reached.
+        feedback: Whether a cycle is scored by the values that are reported for it, whenever they arrive.
     """
 
     metric: Annotated[str, Meta(min_length=1)] | None = None
@@ -67,6 +69,7 @@ class GoalOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     settle_s: Amount = 0.0
     timeout_s: Positive | None = None
     confirm: Annotated[int, Meta(ge=0, le=100)] = 0
+    feedback: bool = False
 
     def is_met_by(self, value: float | None) -> bool:
         """Return whether a value of the metric is at or past the target."""
@@ -87,8 +90,14 @@ class GoalOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
     @property
     def state_key(self) -> str:
         """The metric if it is a state key, else an empty string."""
-        metric = self.metric or ""
+        metric = "" if self.feedback else self.metric or ""
         return metric if _KEY.fullmatch(metric) and metric.partition(".")[0] not in VARIABLES else ""
+
+    @property
+    def feedback_names(self) -> list[str]:
+        """The names of the reported values that the metric reads, sorted."""
+        matches = _FEEDBACK_NAME.findall(self.metric or "") if self.feedback else ()
+        return sorted({"".join(spellings) for spellings in matches})
 
 
 class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -104,6 +113,7 @@ class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
         seq: The goal's position in the order of arrival.
         status: The stored state. Read `state`, which also covers goals stored without one.
         reason: Why the goal is in this state, or why it cannot make progress.
+        declared: For each option that an operator has changed, the value that `add` had given it, or None.
     """
 
     id: str
@@ -116,6 +126,7 @@ class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
     options: GoalOptions = GoalOptions()
     status: GoalState = "active"
     reason: str = ""
+    declared: dict[str, Any] = {}
 
     @property
     def interval_s(self) -> float:
@@ -165,6 +176,10 @@ class Progress(msgspec.Struct, omit_defaults=True):
     Attributes:
         metric: The metric that `value` and `best` belong to.
         since: The number of cycles that ran before that metric was set.
+        feedback: Whether that metric reads feedback.
+        awaiting: How many of the stored cycles of that metric await feedback.
+        score_error: Why the latest complete feedback gave no score; empty if it gave one.
+        has_cycle_ids: Whether the goal has ever taken feedback, so that ids must be deleted with its old cycles.
         baseline: The first value of the metric.
         inputs: The last cycle's results, if the metric reads both them and the state.
         fired: The rules that fired in the last decision.
@@ -192,6 +207,14 @@ class Progress(msgspec.Struct, omit_defaults=True):
     confirmation: Confirmation | None = None
     excluded: str = ""
     held_by: list[str] = []
+    feedback: bool = False
+    awaiting: int = 0
+    score_error: str = ""
+    has_cycle_ids: bool = False
+
+    def is_of_metric(self, options: GoalOptions) -> bool:
+        """Return whether the measurements belong to the metric of these options."""
+        return self.metric == options.metric and self.feedback == options.feedback
 
 
 class GoalView(TypedDict):
@@ -201,6 +224,9 @@ class GoalView(TypedDict):
     metric was set; a scheduler of release 0.5.0 or earlier does not send it. `best_excluded` is present while the
     rules exclude the best setting, and says why. `confirmed` is present once the trials of `confirm` have met the
     target, and is their mean. `held_by` is present while rules restrict its strategies, and names them.
+
+    `awaiting_feedback` is present with the option `feedback`, and counts the finished cycles that have no score yet.
+    `warning` may be present in the answer to adding a goal, and says what that has removed.
     """
 
     id: str
@@ -224,6 +250,8 @@ class GoalView(TypedDict):
     best_excluded: NotRequired[str]
     held_by: NotRequired[list[str]]
     confirmed: NotRequired[float]
+    awaiting_feedback: NotRequired[int]
+    warning: NotRequired[str]
 
 
 def only_extends(options: Mapping[str, Any]) -> bool:
@@ -237,4 +265,14 @@ def extended(stored: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, A
     options = {**stored, **{name: value for name, value in given.items() if value is not None}}
     if isinstance(given.get("budget"), dict):
         options["budget"] = stored.get("budget", {}) | given["budget"]
+    return options
+
+
+def with_changes(stored: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of a goal after `update`. None stands for the default, also in a unit of the budget."""
+    options = {**stored, **changes}
+    if isinstance(changes.get("budget"), dict):
+        budget = stored.get("budget", {}) | changes["budget"]
+        is_unlimited = all(most is None and unit in Budget.__struct_fields__ for unit, most in budget.items())
+        options["budget"] = None if is_unlimited else budget
     return options

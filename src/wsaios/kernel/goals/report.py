@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.goals.cycle import Cycle, recent
+from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.feedback import informative, lacks_scores, remembered
 from wsaios.kernel.goals.fitness import is_cumulative, score
 from wsaios.kernel.goals.goal import GoalOptions, GoalView
 from wsaios.kernel.goals.interruptions import excused
@@ -24,12 +25,19 @@ class _Rated(NamedTuple):
     reward: float
 
 
+def needs_earlier(goal: GoalView, cycles: Sequence[Cycle]) -> bool:
+    """Return whether the search uses cycles before these, given newest first, because too few of them have a score."""
+    has_earlier = bool(cycles) and cycles[-1].number > goal.get("metric_since", 0) + 1
+    return has_earlier and "awaiting_feedback" in goal and lacks_scores(cycles)
+
+
 def tried_settings(goal: GoalView, cycles: Iterable[Cycle]) -> TriedSettings:
     """Return the settings of a goal's latest cycles, which are given oldest first."""
     options = msgspec.convert(goal["options"], GoalOptions)
     # `score` writes into the cycles. Its baseline shifts all rewards alike, so any value of the metric will do.
     since = goal.get("metric_since", 0)
-    window = [msgspec.structs.replace(cycle) for cycle in recent([cycle for cycle in cycles if cycle.number > since])]
+    latest = remembered([cycle for cycle in cycles if cycle.number > since], options)
+    window = [msgspec.structs.replace(cycle) for cycle in informative(latest, options)]
     baseline = next((cycle.value for cycle in window if cycle.value is not None), None)
     estimates = score(window, options, baseline)
     left_out = excused(window)

@@ -21,8 +21,13 @@ PROGRESS: Final = "progress"
 class Goals(Protocol):
     """The queue of goals."""
 
-    def add(self, desc: str, priority: int | None, *, cadence_s: float | None, tenant: str, **options: Any) -> str:
-        """Add or update a goal, and return its id."""
+    def declare(
+        self, desc: str, priority: int | None, cadence_s: float | None, tenant: str, options: Mapping[str, Any]
+    ) -> tuple[str, str]:
+        """Add a goal or replace its options. Return its id, and a warning or an empty string."""
+
+    def update(self, /, goal: str, **options: Any) -> None:
+        """Change only these options of a goal."""
 
     def pause(self, goal: str) -> None:
         """Pause a goal."""

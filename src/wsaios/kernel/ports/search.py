@@ -16,6 +16,7 @@ class Question(msgspec.Struct, frozen=True):
         strategies: The feasible strategies, in the order in which untried ones are tried.
         estimates: The tried settings of these strategies, best first.
         repeats: Whether to repeat the best setting some of the time, to gain from it and to measure it again.
+        awaited: The keys of the settings whose recent cycles await feedback, or None if scores come at once.
     """
 
     strategies: list[Strategy]
@@ -23,6 +24,7 @@ class Question(msgspec.Struct, frozen=True):
     sampler: SamplerName
     size: int
     repeats: bool = True
+    awaited: frozenset[bytes] | None = None
 
 
 class Suggestion(msgspec.Struct, frozen=True):

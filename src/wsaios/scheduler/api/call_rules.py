@@ -220,6 +220,8 @@ _RULES: Final[dict[type, Rule]] = {
     requests.EmitEvent: of_tenant,
     requests.GetUsage: of_tenant,
     requests.OverviewOf: of_tenant,
+    requests.ListGoals: of_tenant,
+    requests.GoalFeedback: of_tenant,
     requests.LockAct: _lock_rule,
     requests.CallComponent: unchanged,
     requests.StateHistory: unchanged,

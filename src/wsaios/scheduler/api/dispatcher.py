@@ -64,6 +64,7 @@ from wsaios.scheduler.api.requests import (
     GetUsage,
     GoalAct,
     GoalCycles,
+    GoalFeedback,
     HandlerOf,
     HistoryOf,
     InterruptWork,
@@ -121,6 +122,7 @@ from wsaios.scheduler.api.requests import (
     TaskSteps,
     TimedWait,
     TriggerAct,
+    UpdateGoal,
     WhyOf,
     WrittenFilesOf,
 )
@@ -270,7 +272,11 @@ class Dispatcher:
             CallComponent: lambda request: service.component_calls.call(request.call),
             StateHistory: self._state_history,
             AddGoal: lambda request: service.goals.add(
-                request.desc, request.priority, request.cadence_s, request.tenant, request.options
+                request.desc, request.priority, request.cadence_s, request.tenant, request.options, request.extension
+            ),
+            UpdateGoal: lambda request: service.goals.update(request.goal, request.options),
+            GoalFeedback: lambda request: service.goals.record_feedback(
+                request.reports, request.tenant, skips_unread=request.skips_unread
             ),
             GoalAct: lambda request: service.goals.act(request.verb, request.goal, request.reason),
             ListGoals: lambda request: service.goals.views(request.goal, request.tenant),

@@ -1,27 +1,24 @@
 """The goal loop: for each active goal, choose a setting, run it, measure the metric and record the cycle."""
 
 from collections.abc import Callable, Collection, Sequence
-from functools import partial
 from heapq import heappop, heappush
 from typing import Any, Final
 
-import msgspec
-
 from wsaios.kernel.clock import Rng
-from wsaios.kernel.goals.cycle import CYCLES, WINDOW, Cycle, cycle_key, recent
-from wsaios.kernel.goals.goal import Goal, Progress
-from wsaios.kernel.ports.components import PROGRESS, CoreComponents
+from wsaios.kernel.goals.space import name_of
+from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.events import Emit
-from wsaios.kernel.ports.ledger import QueryResult, RecordsBetween
 from wsaios.kernel.ports.search import Suggestion
 from wsaios.kernel.states import State
 from wsaios.kernel.usage import Cap, Spend
 from wsaios.scheduler.core.goals.budgets import GoalBudgets
-from wsaios.scheduler.core.goals.decisions import Decisions
-from wsaios.scheduler.core.goals.metric import Metric, describe_results
+from wsaios.scheduler.core.goals.decisions import Decisions, searches
+from wsaios.scheduler.core.goals.late_scores import LateScores
+from wsaios.scheduler.core.goals.metric import describe_results, variables_of
 from wsaios.scheduler.core.goals.plans import GoalPlan, Plans
 from wsaios.scheduler.core.goals.shares import Shares
 from wsaios.scheduler.core.goals.tracked import TrackedGoal
+from wsaios.scheduler.core.goals.tracker import Tracker
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 from wsaios.scheduler.core.tasks.control import TaskControl
@@ -69,7 +66,9 @@ class GoalLoop:
         self._changes = components.changes
         self._decisions = Decisions(table, plans, components, emit)
         self._shares = Shares()
-        self._tracked: dict[str, TrackedGoal] = {}
+        self._tracker = Tracker(table, components, self._cycles_changed)
+        self._tracked = self._tracker.by_goal
+        self.late_scores = LateScores(table, components.component_set, self._tracker)
         self.budgets = GoalBudgets(table, self._goals, plans)
         # These two dicts are ordered sets of goal ids.
         self._to_review: dict[str, None] = {}
@@ -80,13 +79,12 @@ class GoalLoop:
         self._changes_seen = -1
         self._rules_seen = 0
         self._exclusions_due_us: int | None = None
-        self._options_changed = False
 
     def recover(self, facts: Sequence[Fact]) -> None:
         """Resume the plans and the progress that the previous leader stored."""
-        self.budgets.progress = {
-            key: msgspec.convert(value, Progress) for part, key, value in facts if part == PROGRESS
-        }
+        self._tracker.recover(facts)
+        self.budgets.progress = self._tracker.progress
+        self.late_scores.take(facts)
         self._plans.recover(facts)
         self.budgets.recover()
         self._to_review.update(dict.fromkeys([*(goal.id for goal in self._goals.open()), *self._plans.by_goal]))
@@ -97,7 +95,7 @@ class GoalLoop:
         Returns the facts that the components changed.
         """
         changes: list[Fact] = []
-        if not (self._tracked or self._to_review) and self._changes.count == self._changes_seen:
+        if not (self._tracked or self._to_review or self.late_scores.due) and self._changes.count == self._changes_seen:
             return changes
         while self._timers and self._timers[0][0] <= self._table.now_us:
             _, goal = heappop(self._timers)
@@ -107,11 +105,12 @@ class GoalLoop:
         while made_progress:
             self._plans.advance()
             changes += self._take_changes()
+            self.late_scores.run()
             due = self._to_review
             self._to_review = {}
             for goal in due:
                 self._review(goal)
-            if self._options_changed:
+            if self._tracker.options_changed:
                 self._index_goals()
             made_progress = bool(due or answers)
             while answers:
@@ -180,6 +179,7 @@ class GoalLoop:
         self._changes_seen = self._changes.count
         changes = self._changes.take()
         self._table.commit.facts.extend(changes)
+        self.late_scores.take(changes)
         self.replan()
         for component, key, _ in changes:
             if component == "goals":
@@ -191,7 +191,7 @@ class GoalLoop:
 
     def _index_goals(self) -> None:
         """Index the goals by the first segment of the state keys that they read, and load their workflows."""
-        self._options_changed = False
+        self._tracker.options_changed = False
         self._goals_by_state_root = {}
         for goal, tracked in self._tracked.items():
             for root in {path[0] if path else "" for path in tracked.metric.paths}:
@@ -204,6 +204,9 @@ class GoalLoop:
         self._shares.release(goal)
         self._to_review[goal] = None
 
+    def _cycles_changed(self, goal: str) -> None:
+        self._to_review[goal] = None
+
     def _review(self, goal_id: str) -> None:
         """Bring a goal's plan and state up to date, and queue the goal if its next cycle is due."""
         goal = self._goals.find(goal_id)
@@ -211,7 +214,7 @@ class GoalLoop:
         self._without_strategy.pop(goal_id, None)
         if goal is None or (goal.done and goal_id not in self._tracked and goal_id not in self._plans.by_goal):
             return
-        tracked = self._track(goal)
+        tracked = self._tracker.track(goal)
         if not tracked.loaded:
             return
         tracked.measure()
@@ -231,11 +234,11 @@ class GoalLoop:
         elif between_cycles and tracked.question is None:
             self._shares.wait(tracked.goal, tracked.lane)
         self._set_timer(tracked, wake_us, tracked.deadline_us if state in {"active", "paused"} else None)
-        if between_cycles and tracked.goal.done:
+        if between_cycles and tracked.goal.done and goal_id not in self.late_scores.due:
             del self._tracked[goal_id]
             self._shares.forget(goal_id)
             self._components.component_set.rules.forget(goal_id)
-            self._options_changed = True
+            self._tracker.options_changed = True
 
     def _update_state(self, tracked: TrackedGoal) -> None:
         """Mark a goal as reached, expired or active, if its state has changed."""
@@ -246,59 +249,6 @@ class GoalLoop:
             self._goals.mark(goal.id, state, reason)
             tracked.goal = self._goals.find(goal.id) or goal
             tracked.store(self._table.commit)
-
-    def _track(self, goal: Goal) -> TrackedGoal:
-        """Return the in-memory record of a goal. Create it, or update it if the goal's options have changed."""
-        tracked = self._tracked.get(goal.id)
-        if tracked is not None and (tracked.goal.options, tracked.goal.cadence_s) == (goal.options, goal.cadence_s):
-            tracked.goal = goal
-            return tracked
-        self._options_changed = True
-        languages = self._components.languages
-        metric = Metric(
-            goal.options, self._components.component_set.state, languages.expressions if languages else None
-        )
-        if tracked is None:
-            progress = self.budgets.progress.setdefault(goal.id, Progress())
-            tracked = self._tracked[goal.id] = TrackedGoal(goal, progress, metric)
-            self._goals.report(goal.id, progress)
-            if not self._decisions.searches(tracked):
-                return tracked
-            # `since` counts the cycles before the current metric was set. Only later ones inform the search.
-            if progress.cycles > progress.since:
-                self._load_cycles(tracked, before=progress.cycles + 1)
-        else:
-            tracked.update(goal, metric)
-            self._estimate(tracked)
-        begun_us = min(tracked.progress.begun_us, self._table.now_us)  # the ledger's time may have been set back
-        tracked.due_us = begun_us + tracked.interval_us if tracked.progress.cycles else 0
-        return tracked
-
-    def _estimate(self, tracked: TrackedGoal) -> None:
-        """Rate a goal's settings under its current options, and store the best one if that has changed."""
-        before = tracked.progress.best
-        tracked.estimate(self._optimizer)
-        if tracked.progress.best != before:
-            tracked.store(self._table.commit)
-
-    def _load_cycles(self, tracked: TrackedGoal, *, before: int) -> None:
-        """Query a goal's latest cycles with a number below `before`. It is not reviewed until they have arrived."""
-        low = cycle_key(tracked.goal.id, tracked.progress.since + 1)
-        high = cycle_key(tracked.goal.id, before)
-        query = RecordsBetween(CYCLES, low, high, WINDOW, descending=True, now_us=self._table.now_us)
-        self._table.ask(query, partial(self._cycles_loaded, tracked))
-        tracked.loaded = False
-
-    def _cycles_loaded(self, tracked: TrackedGoal, answer: QueryResult) -> None:
-        earlier = [msgspec.json.decode(record.value, type=Cycle) for record in reversed(answer.records)]
-        tracked.cycles = recent(cycle for cycle in (*earlier, *tracked.cycles) if cycle.number > tracked.progress.since)
-        if len(tracked.cycles) < len(earlier) == WINDOW:
-            # The page was full, but `recent` has dropped cycles that an outage interrupted. Fill up with earlier ones.
-            self._load_cycles(tracked, before=earlier[0].number)
-            return
-        self._estimate(tracked)
-        tracked.loaded = True
-        self._to_review[tracked.goal.id] = None
 
     def _review_plan(self, tracked: TrackedGoal, plan: GoalPlan) -> int | None:
         """Time out or finish a plan if it is due. Otherwise return when to review it again, if there is such a time."""
@@ -313,9 +263,8 @@ class GoalLoop:
             if until_us is None or now_us < until_us:
                 return until_us
             self._plans.cancel(plan, f"the cycle took longer than its timeout of {timeout_s:g} s")
-        if not cycle.error:
-            usage = {"seconds": cycle.seconds, "tokens": cycle.tokens, "cost": cycle.cost}
-            variables = {**plan.inputs, "usage": usage, "params": cycle.params}
+        if not cycle.error and not tracked.goal.options.feedback:
+            variables = variables_of(cycle, plan.inputs)
             inputs = {name: variables.get(name) for name in tracked.metric.inputs}
             value, error = tracked.metric.read(inputs)
             # If the metric has not changed yet, wait for `settle_s`, or until the next cycle is due if that is later.
@@ -344,6 +293,16 @@ class GoalLoop:
                 results_contain=describe_results(plan.inputs),
             )
 
+    def _warn_of_inherited_score(self, tracked: TrackedGoal) -> None:
+        if (cycle := tracked.inheriting_cycle()) is not None and tracked.is_first_warning("inherited"):
+            self._table.warn(
+                "a goal's best strategy has never changed the metric, so it has only inherited the score of others",
+                goal=tracked.goal.desc,
+                metric=tracked.goal.options.metric,
+                strategy=name_of(cycle.actions, cycle.workflow),
+                reason="end each strategy with an action that measures, or use the option feedback",
+            )
+
     def _finish_cycle(self, tracked: TrackedGoal, plan: GoalPlan) -> None:
         """Record a plan's cycle, and schedule the goal's next one."""
         goal = tracked.goal
@@ -351,9 +310,11 @@ class GoalLoop:
         now_us = self._table.now_us
         cycle.ended_us = now_us
         self._plans.remove(plan)
-        if not self._decisions.searches(tracked) and plan.actions:
+        if not searches(goal, self._optimizer) and plan.actions:
             self._optimizer.tell(plan.actions, ok=not cycle.error, duration_s=(now_us - plan.begun_us) / 1e6)
+        self.late_scores.finish(tracked, cycle, plan.inputs)
         tracked.record(cycle, self._optimizer, self._table.commit)
+        self._warn_of_inherited_score(tracked)
         tracked.due_us = plan.begun_us + tracked.interval_us
         self._shares.charge(goal, cycle.seconds)
         if goal.state == "active":

@@ -9,6 +9,8 @@ import random
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.goals.space import Strategy, setting_key
 from wsaios.kernel.ports.search import Question, Suggestion
@@ -30,11 +32,34 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
     Raises:
         MissingExtra: the sampler needs Optuna.
     """
-    estimates = question.estimates
     sampler = sampler_of(question.sampler) if any(map(_count_variables, question.strategies)) else None
+    if question.awaited is not None:
+        return _suggest_with_late_scores(question, rng, sampler, question.awaited)
     # A goal sets `repeats`, because it gains from running its best setting. A standalone `Search` only explores.
     if question.repeats and (first := _setting_to_try_first(question, rng)):
         return first
+    return _repeat_or_explore(question, rng, sampler, pending)
+
+
+def _suggest_with_late_scores(
+    question: Question, rng: random.Random, sampler: Sampler | None, awaited: frozenset[bytes]
+) -> Suggestion:
+    """Choose a setting without insisting on any, because its score may take many cycles, or never come."""
+    if all(estimate.value is None for estimate in question.estimates):
+        failed = {setting_key(estimate.strategy, estimate.params) for estimate in question.estimates}
+        return Suggestion(*_random_except(question, rng, awaited | failed), "no setting has a score yet")
+    rated = {estimate.strategy for estimate in question.estimates}
+    unrated = [strategy for strategy in question.strategies if strategy.key not in rated]
+    if unrated and rng.random() < MIN_EXPLORATION:
+        return Suggestion(*_random_setting(rng.choice(unrated), rng), "this strategy has no score yet")
+    question = replace(question, strategies=[strategy for strategy in question.strategies if strategy.key in rated])
+    return _repeat_or_explore(question, rng, sampler if any(map(_count_variables, question.strategies)) else None, ())
+
+
+def _repeat_or_explore(
+    question: Question, rng: random.Random, sampler: Sampler | None, pending: Collection[bytes]
+) -> Suggestion:
+    estimates = question.estimates
     known = {setting_key(estimate.strategy, estimate.params) for estimate in estimates}.union(pending)
     all_tried = len(known) >= sum(map(_count_settings, question.strategies))
     if question.repeats:
@@ -48,10 +73,15 @@ def suggest(question: Question, rng: random.Random, pending: Collection[bytes] =
         for _ in range(_SAMPLER_TRIES):
             if setting_key(*(setting := sampler(question, rng))) not in known:
                 return Suggestion(*setting, f"{_NAMES[question.sampler]} proposed it")
+    return Suggestion(*_random_except(question, rng, known), "it was drawn at random, to explore")
+
+
+def _random_except(question: Question, rng: random.Random, known: Collection[bytes]) -> Setting:
+    """Draw a setting at random, if possible one whose key is not `known`."""
     for _ in range(_RANDOM_TRIES):
         if setting_key(*(setting := _random(question, rng))) not in known:
             break
-    return Suggestion(*setting, "it was drawn at random, to explore")
+    return setting
 
 
 def sampler_of(name: str) -> Sampler:

@@ -61,6 +61,18 @@ class LoopBinding:
 
         return asyncio.run_coroutine_threadsafe(call(), loop).result()
 
+    def wait_for(self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
+        """Await a coroutine function on the bound loop, and block the calling thread, which must be another one."""
+        self.check()
+        loop = self._loop
+        if loop is None or threading.get_ident() == self._thread:
+            raise NotPossible("use", "this scheduler", "on an event loop that is not running")
+
+        async def call() -> T:
+            return await function(*arguments)
+
+        return asyncio.run_coroutine_threadsafe(call(), loop).result()
+
     def is_bound(self) -> bool:
         """Return whether it is bound to a loop of this process."""
         return self._loop is not None and self._process == os.getpid()

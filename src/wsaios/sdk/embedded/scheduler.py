@@ -39,7 +39,7 @@ from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.registry.registry import Registrations, Registry
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.api.requests import A, FollowOpen, Request, ResultOf, TimedWait, TriggerAct
+from wsaios.scheduler.api.requests import A, Flush, FollowOpen, Request, ResultOf, TimedWait, TriggerAct
 from wsaios.scheduler.components.goals import GoalQueue
 from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore
@@ -51,6 +51,7 @@ from wsaios.sdk.embedded.actions import Actions
 from wsaios.sdk.embedded.arguments import chosen_settings
 from wsaios.sdk.embedded.blocking_scheduler import BlockingScheduler
 from wsaios.sdk.embedded.folder_watcher import FolderWatcher, WatchedFile
+from wsaios.sdk.embedded.goals import SchedulerGoals
 from wsaios.sdk.embedded.lifecycle import STARTED, LifecycleMixin
 from wsaios.sdk.embedded.loop_binding import LoopBinding, iterate_on_loop, on_scheduler_loop
 from wsaios.sdk.embedded.ownership import Ownership
@@ -174,10 +175,15 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
         self.triggers = Triggers(self._send_to_triggers)
         # A handler may also make a scheduler of its own, and fill its components before it starts it.
         is_own = away_from_owner()
-        proxy = partial(
-            ComponentProxy, self.home, wiring.components, is_remote=lambda: not is_own and self._is_remote()
+
+        def is_remote() -> bool:
+            return not is_own and self._is_remote()
+
+        proxy = partial(ComponentProxy, self.home, wiring.components, is_remote=is_remote)
+        self._scheduler_goals = SchedulerGoals(
+            self.home, wiring, self.url, self._send, is_remote=is_remote, on_standby=lambda: self.on_standby
         )
-        self.goals: GoalQueue = cast("Any", proxy("goals"))
+        self.goals: GoalQueue = cast("Any", self._scheduler_goals)
         self.state: StateStore = cast("Any", proxy("state"))
         self.relations: RelationStore = cast("Any", proxy("relations"))
         self.rules: RuleEngine = cast("Any", proxy("rules"))
@@ -429,6 +435,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
     async def _stop(self) -> None:
         # A takeover in progress will complete, and must not start any work.
         self._wiring.lifecycle.drained = True
+        await self._scheduler_goals.wait_forwarded(self._wiring.settings.grace_s)
         await self._config.close()
         if self.standby is not None:
             await self.standby.close()
@@ -449,6 +456,13 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
         if self._registry.traces is not None:
             await self._registry.traces.stop()
         self.home.unbind()
+
+    @on_scheduler_loop
+    async def flush(self) -> None:
+        """Wait until everything that the scheduler has received is committed."""
+        if error := await self._scheduler_goals.wait_forwarded():
+            raise error
+        await self._send(Flush())
 
     @on_scheduler_loop
     async def serve_metrics(self, port: int, *, host: str = "127.0.0.1") -> str:

@@ -15,7 +15,7 @@ from wsaios.server.access.caller import Caller
 from wsaios.server.access.options import check_call, run_options
 from wsaios.server.access.workflows import stored_name
 
-_CHECKED: Final = ("metric", "strategies", "weight")
+_CHECKED: Final = ("metric", "strategies", "weight", "feedback")
 _STATE: Final = re.compile(r"(?<![\w.])state\b|(?<![\w)\]])\.state\b")
 """Matches the variable `state` in an expression, but not a field of that name."""
 
@@ -28,30 +28,54 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
     priority = DEFAULT_PRIORITY
     if existing is not None:
         # Forward all its options, so that those that are checked here are stored even if it changes meanwhile.
-        request = replace(request, options=extended(existing["options"], request.options))
+        request = replace(request, options=extended(existing["options"], request.options), extension=request.options)
         priority = existing["priority"]
     priority = priority if highest is None else min(priority, highest)
+    options = await _checked_options(caller, own["tenant"], request.options, is_stored=existing is not None)
+    priority = priority if request.priority is None else request.priority
+    await caller.quotas.check_usage(own["tenant"])
+    return await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
+
+
+async def update(caller: Caller, request: requests.UpdateGoal) -> GoalView:
+    """Change options of one of the tenant's goals, if the caller could have added the goal that results."""
+    goal = await _check(caller, request.goal)
+    tenant = goal["tenant"]
+    changes = request.options
+    if "priority" in changes:
+        priority = DEFAULT_PRIORITY if changes["priority"] is None else changes["priority"]
+        run_options(caller, {"tenant": tenant, "priority": priority})
+    options = await _checked_options(caller, tenant, goal["options"] | changes, is_stored="strategies" not in changes)
+    if goal["state"] == "expired":
+        await caller.quotas.check_usage(tenant)
+    names = set(changes)
+    if not caller.is_global and names & {"metric", "feedback"}:
+        # Together they decide whether the metric is a state key, so a concurrent update must not separate them.
+        names |= {"metric", "feedback"}
+    return await caller.forward(replace(request, options={name: options.get(name) for name in sorted(names)}))
+
+
+async def _checked_options(caller: Caller, tenant: str, options: dict[str, Any], *, is_stored: bool) -> dict[str, Any]:
+    """Check a goal's options, and return them as they are stored. `is_stored` says that its strategies already are."""
+    highest = caller.quotas.of(tenant).max_priority
     try:
-        named = {name: value for name in _CHECKED if (value := request.options.get(name)) is not None}
+        named = {name: value for name in _CHECKED if (value := options.get(name)) is not None}
         given = msgspec.convert(named, GoalOptions)
     except msgspec.ValidationError as error:
         raise InvalidInput("goal", str(error)) from None
     if highest is not None and given.weight > 1:
         # The weight multiplies the share of busy workers that the priority gives.
-        raise Forbidden(f"the tenant {own['tenant']!r} has a max_priority, so a goal's weight may be at most 1")
+        raise Forbidden(f"the tenant {tenant!r} has a max_priority, so a goal's weight may be at most 1")
     if not caller.is_global:
         if not given.strategies:
             raise Forbidden("all tenants share the optimizer's templates; give the goal its own `strategies`")
         if given.state_key or _STATE.search(given.metric or ""):
             raise Forbidden("all tenants share the state; give a metric over `result` or `results` instead")
     strategies = [
-        await _strategy(caller, strategy, number, is_stored=existing is not None)
+        await _strategy(caller, strategy, number, is_stored=is_stored)
         for number, strategy in enumerate(given.strategies, start=1)
     ]
-    options = request.options | {"strategies": strategies} if strategies else request.options
-    priority = priority if request.priority is None else request.priority
-    await caller.quotas.check_usage(own["tenant"])
-    return await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
+    return options | {"strategies": strategies} if strategies else options
 
 
 async def act(caller: Caller, request: requests.GoalAct) -> GoalView:

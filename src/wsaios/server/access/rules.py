@@ -269,6 +269,8 @@ RULES: Final[dict[type, Rule]] = {
     requests.ListTriggers: Rule(Role.VIEWER, triggers.views),
     requests.EmitEvent: Rule(Role.SUBMITTER, triggers.emit),
     requests.AddGoal: Rule(Role.OPERATOR, goals.add, lambda request: ("add goal", request.desc[:200])),
+    requests.UpdateGoal: Rule(Role.OPERATOR, goals.update, lambda request: ("update goal", request.goal)),
+    requests.GoalFeedback: Rule(Role.SUBMITTER, of_tenant),
     requests.GoalAct: Rule(Role.OPERATOR, goals.act, lambda request: (f"{request.verb} goal", request.goal)),
     requests.ListGoals: Rule(Role.VIEWER, of_tenant),
     requests.GoalCycles: Rule(Role.VIEWER, goals.cycles),

@@ -52,6 +52,10 @@ class PipeOwner:
             wait.add_done_callback(lambda _: self._send(DropRequest(wait_id)))
         return wait
 
+    def result_of(self, future: "Future[A]") -> "A":
+        """Block until a request is answered."""
+        return future.result()
+
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Send a call of the state or the relations, and wait for its answer."""
         from wsaios.scheduler.api.requests import CallComponent  # noqa: PLC0415  # it would slow every worker's start

@@ -9,13 +9,19 @@ import msgspec
 from wsaios.kernel.codec.json_value import bounded, checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expressions
-from wsaios.kernel.goals.goal import VARIABLES, GoalOptions
+from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, VARIABLES, GoalOptions
 from wsaios.kernel.goals.space import strategy_of
 from wsaios.kernel.retry import LONGEST_WAIT_S
+from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
 from wsaios.kernel.views import moment
 
 MAX_STRATEGIES: Final = 1000
 _STRATEGY_KEYS: Final = ("actions", "workflow", "params")
+_NOT_WITH_FEEDBACK: Final = {
+    "settle_s": "a cycle does not wait for its score",
+    "confirm": "the goal does not wait for the scores of further trials",
+    "cumulative": "each cycle has its own score",
+}
 _HINTS: Final = {
     "confirm": "a number of trials, up to 100",
     "direction": "up or down",
@@ -38,7 +44,9 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
     validated = {name: _validated_json(name, value) for name, value in given.items() if value is not None}
     options = msgspec.convert(validated, GoalOptions)
     if options.target is not None and options.metric is None:
-        raise InvalidInput("goal target", "needs a metric")
+        raise InvalidInput(
+            "goal target", "needs a metric; to change only the target of a goal that has one, use `update`"
+        )
     if options.confirm and (options.target is None or options.cumulative):
         raise InvalidInput("goal confirm", "needs a target, and a metric that is a score and not cumulative")
     if len(options.strategies) > MAX_STRATEGIES:
@@ -49,12 +57,38 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
                 f"strategy {number}", f"unknown key {min(unknown)!r}; valid: {', '.join(_STRATEGY_KEYS)}"
             )
         strategy_of(strategy, f"strategy {number}")
+    if options.feedback:
+        _check_feedback(options)
     if options.metric is not None and not options.state_key and expressions is not None:
         for reference in expressions.compile(options.metric).references:
-            if reference.path[0] not in VARIABLES:
-                reason = f"an expression can read {', '.join(VARIABLES)}; for a state key write state.KEY"
-                raise InvalidInput("goal metric", f"{reference.path[0]!r} is unknown: {reason}")
+            _check_reference(reference.path, options)
     return options
+
+
+def _check_feedback(options: GoalOptions) -> None:
+    if not options.feedback_names:
+        raise InvalidInput("goal feedback", "needs a metric that reads a reported value, such as feedback.rank")
+    if "task_id" in options.feedback_names:
+        raise InvalidInput("goal metric", "task_id names the cycle, so a reported value needs another name")
+    for name, reason in _NOT_WITH_FEEDBACK.items():
+        if getattr(options, name):
+            raise InvalidInput(f"goal {name}", f"cannot be combined with feedback: {reason}")
+
+
+def _check_reference(path: tuple[str, ...], options: GoalOptions) -> None:
+    """Check that a goal's metric can read the value at this path."""
+    variable, *keys = path
+    if variable == "feedback":
+        if not options.feedback:
+            raise InvalidInput("goal metric", "'feedback' is unknown without the option feedback")
+        if len(keys) != 1 or keys[0] not in options.feedback_names:
+            raise InvalidInput("goal metric", "must read each reported value as feedback.NAME or feedback['NAME']")
+    elif variable == "state" and options.feedback:
+        reason = "cannot read the state with feedback, which comes later; have an action return the value"
+        raise InvalidInput("goal metric", reason)
+    elif variable not in VARIABLES:
+        reason = f"an expression can read {', '.join(VARIABLES)}; for a state key write state.KEY"
+        raise InvalidInput("goal metric", f"{variable!r} is unknown: {reason}")
 
 
 def _validated_json(name: str, value: object) -> object:
@@ -69,3 +103,27 @@ def _validated_json(name: str, value: object) -> object:
         hint = _HINTS.get(name, "")
         raise InvalidInput(where, str(error).removesuffix(f" - at `$.{name}`") + (hint and f"; give {hint}")) from None
     return plain
+
+
+def check_arguments(desc: object, priority: object, cadence_s: object, tenant: object) -> None:
+    """Validate the arguments of a goal that are not in `GoalOptions`. Raises `InvalidInput`."""
+    for name, text in (("desc", desc), ("tenant", tenant)):
+        if not isinstance(text, str) or not text.strip():
+            raise InvalidInput(f"goal {name}", f"must be a non-blank string, not {text!r}")
+        checked(text, f"goal {name}")
+    # A goal's actions run as tasks with its priority and tenant, so the same rules apply.
+    if len(str(tenant)) > NAME_LENGTH or not str(tenant).isprintable():
+        raise InvalidInput("goal tenant", f"must be 1 to {NAME_LENGTH} printable characters, not {tenant!r:.80}")
+    if isinstance(priority, bool) or not isinstance(priority, int):
+        raise InvalidInput(
+            "goal priority", f"{priority!r} is not an int; larger goes first, and the default is {DEFAULT_PRIORITY}"
+        )
+    if not -PRIORITY_INPUT_MAX <= priority <= PRIORITY_INPUT_MAX:
+        raise InvalidInput(
+            "goal priority", f"must be from {-PRIORITY_INPUT_MAX} to {PRIORITY_INPUT_MAX}, like a task's priority"
+        )
+    if cadence_s is None:
+        return
+    if isinstance(cadence_s, bool) or not isinstance(cadence_s, (int, float)) or not 0 < cadence_s <= LONGEST_WAIT_S:
+        reason = f"must be a number of seconds above 0 and at most {LONGEST_WAIT_S:g}"
+        raise InvalidInput("goal cadence_s", reason)

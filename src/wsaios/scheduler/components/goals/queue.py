@@ -2,13 +2,12 @@
 
 import hashlib
 import heapq
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Final, TypedDict
 
 import msgspec
 
-from wsaios.kernel.codec.json_value import checked
-from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownGoal
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownCycle, UnknownGoal
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.goals.confirmation import confirmed_value
 from wsaios.kernel.goals.goal import (
@@ -22,9 +21,8 @@ from wsaios.kernel.goals.goal import (
     only_extends,
 )
 from wsaios.kernel.ports.change import Change, Sink
-from wsaios.kernel.retry import LONGEST_WAIT_S
-from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
-from wsaios.scheduler.components.goals.options import options_of
+from wsaios.scheduler.components.goals.options import check_arguments, options_of
+from wsaios.scheduler.components.goals.updates import redeclared, updated, values_of, with_values
 
 _COMPACT_ABOVE: Final = 64
 
@@ -48,12 +46,20 @@ class GoalQueue:
     """A queue of goals, ordered by descending priority and then by arrival.
 
     If `sink` is given, it receives the whole goal, keyed by its id, after every change. `expressions` checks
-    the syntax of metrics.
+    the syntax of metrics. `warn` receives the warnings of `add`.
     """
 
     component: Final = "goals"
+    _warn: Callable[[str], None] | None = None  # the default for a queue that an earlier release has pickled
 
-    def __init__(self, *, sink: Sink | None = None, expressions: Expressions | None = None) -> None:
+    def __init__(
+        self,
+        *,
+        sink: Sink | None = None,
+        expressions: Expressions | None = None,
+        warn: Callable[[str], None] | None = None,
+    ) -> None:
+        self._warn = warn
         self._sink = sink
         self._expressions = expressions
         self._progress: dict[str, Progress] = {}
@@ -83,6 +89,9 @@ class GoalQueue:
         priority. Unless it was abandoned, a goal that is given only a `budget` or a `deadline` keeps its other options,
         the units of its budget that are not named, and its priority unless one is given.
 
+        What `update` has changed, or such a budget or deadline, stays while `add` gives that option the same value as
+        before the change.
+
         Args:
             desc: The description of the goal.
             priority: Larger values go first. None means 5.
@@ -93,6 +102,7 @@ class GoalQueue:
 
         - `metric`: a state key, or a CEL expression over `state`, `result`, `results`, `usage` and `params`.
         - `direction` (``"up"`` or ``"down"``) and `target`: the goal is reached while the metric is at or past it.
+        - `feedback`: score each cycle by the values that `feedback` reports, which the metric reads as `feedback.NAME`.
         - `confirm`: for a noisy score, how many further trials of a setting must meet the target on average.
         - `strategies`: a list of ``{"actions": […], "params": {…}}`` or ``{"workflow": NAME, "params": {…}}``.
         - `deadline`, and `budget` with `seconds`, `tokens` or `cost`: when the goal expires.
@@ -104,19 +114,68 @@ class GoalQueue:
             InvalidInput: the description is empty, the cadence or an option is invalid, or the priority or tenant is
                 not valid for a task.
         """
+        key, warning = self.declare(desc, priority, cadence_s, tenant, options)
+        if warning and self._warn is not None:
+            self._warn(warning)
+        return key
+
+    def declare(
+        self, desc: str, priority: int | None, cadence_s: float | None, tenant: str, options: Mapping[str, Any]
+    ) -> tuple[str, str]:
+        """Do what `add` does, and return the id with the warning, which may be empty. The service calls this."""
         new_priority = DEFAULT_PRIORITY if priority is None else priority
-        _check_arguments(desc, new_priority, cadence_s, tenant)
+        check_arguments(desc, new_priority, cadence_s, tenant)
         parsed = options_of(options, self._expressions)
         key = goal_id(desc, tenant)
         self._finish_on_load.pop(key, None)
         wanted = Goal(key, desc, new_priority, cadence_s, tenant, done=False, seq=0, options=parsed)
+        existing = self._goals.get(key)
         if only_extends(options):
-            wanted = self._merged_with_existing(wanted, priority)
             self._note_extension(key, priority)
+            self._extend(wanted, priority, is_declaration=not self._loaded)
         else:
             self._extensions_on_load.pop(key, None)
-        self._upsert(wanted)
-        return key
+            self._upsert(wanted)
+        if existing is None or existing.done or not self._loaded:
+            return key, ""
+        return key, _removal_warning(existing, self._goals[key])
+
+    def update(self, /, goal: str, **options: Any) -> None:
+        """Change only the given options of a goal: `priority`, `cadence_s`, or any other option of `add`.
+
+        None restores an option's default. A `budget` changes only the units that it names. A new budget or deadline
+        reopens an expired goal. A change outlasts restarts, until `add` declares another value for that option.
+
+        Raises:
+            UnknownGoal: no goal has this id.
+            InvalidInput: no option is given, or one is invalid.
+            NotPossible: the goal was abandoned.
+        """
+        known = self._get_or_raise(goal)
+        if known.state == "abandoned":
+            raise NotPossible("update", goal, known.state, "add it again to reopen it")
+        if not options:
+            raise InvalidInput("goal update", "names no option to change")
+        changed = updated(known, options, self._expressions)
+        self._store(self._opened(changed) if options.keys() & {"budget", "deadline"} else changed)
+
+    def feedback(self, /, task_id: str, **values: float) -> None:
+        """Report values for a cycle of a goal with the option `feedback`. Each replaces an earlier one of its name.
+
+        `task_id` is the id of one of the cycle's actions, of its workflow run, or of a task of that run. The values are
+        stored when this returns or, on the scheduler's event loop, when `Scheduler.flush` does.
+
+        Raises:
+            UnknownCycle: no stored cycle has this id. A queue without a scheduler has no cycles.
+            InvalidInput: the metric does not read one of the names, or a value is not a finite number.
+        """
+        del values
+        raise UnknownCycle(task_id)
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether `load` has been called."""
+        return self._loaded
 
     def get_next(self) -> NextGoal | None:
         """Return the first active goal without removing it, or None if no goal is active."""
@@ -212,9 +271,13 @@ class GoalQueue:
         self._compact()
         self._loaded = True
         for goal in pending:
-            is_extension = goal.id in self._extensions_on_load
-            wanted = self._merged_with_existing(goal, self._extensions_on_load.pop(goal.id)) if is_extension else goal
-            self._upsert(wanted, emit=True)
+            wanted = msgspec.structs.replace(with_values(goal, goal.declared), declared={})
+            if goal.id in self._extensions_on_load:
+                self._extend(wanted, self._extensions_on_load.pop(goal.id), is_declaration=True, emit=True)
+            else:
+                self._upsert(wanted, emit=True)
+            if goal.declared:
+                self._reapply_updates(goal)
             if goal.done:
                 self.finish(goal.id)
             elif goal.state == "paused":
@@ -223,6 +286,14 @@ class GoalQueue:
         self._finish_on_load = {}
         for key in finish:
             self.finish(key)
+
+    def _reapply_updates(self, early: Goal) -> None:
+        """Apply what `update` has changed before `load` to the loaded goal."""
+        values = values_of(early)
+        changes = {name: values.get(name) for name in early.declared}
+        if changes.get("budget"):
+            changes["budget"] = dict.fromkeys(early.declared["budget"] or ()) | changes["budget"]
+        self.update(early.id, **changes)
 
     def _get_or_raise(self, goal: str) -> Goal:
         known = self._goals.get(goal)
@@ -249,28 +320,56 @@ class GoalQueue:
         elif key not in self._goals or self._goals[key].options == GoalOptions():
             self._extensions_on_load[key] = priority
 
-    def _merged_with_existing(self, wanted: Goal, priority: int | None) -> Goal:
-        """Complete a goal that was given only a budget or a deadline, if it exists and was not abandoned."""
+    def _extend(self, wanted: Goal, priority: int | None, *, is_declaration: bool, emit: bool = False) -> None:
+        """Add a goal that was given only a budget or a deadline. Unless it is new or abandoned, it keeps the rest.
+
+        Before the start, those values are what the program declares. Later they are an operator's change.
+        """
         existing = self._goals.get(wanted.id)
         if existing is None or existing.state == "abandoned":
-            return wanted
+            self._upsert(wanted, emit=emit)
+            return
+        given = msgspec.to_builtins(wanted.options)
         kept_priority = existing.priority if priority is None else priority
-        options = extended(msgspec.to_builtins(existing.options), msgspec.to_builtins(wanted.options))
-        return msgspec.structs.replace(wanted, priority=kept_priority, options=msgspec.convert(options, GoalOptions))
-
-    def _upsert(self, wanted: Goal, *, emit: bool = False) -> None:
-        """Add or reopen a goal, or update an unfinished one. With `emit`, store it even if nothing has changed."""
-        existing = self._goals.get(wanted.id)
-        cadence_s = existing.cadence_s if existing and wanted.cadence_s is None else wanted.cadence_s
-        seq = existing.seq if existing and not existing.done else self._next_seq
-        self._next_seq = max(self._next_seq, seq + 1)
-        options = existing.options if existing and wanted.options == GoalOptions() else wanted.options
-        status, reason = (existing.status, existing.reason) if existing and not existing.done else ("active", "")
-        goal = msgspec.structs.replace(
-            wanted, cadence_s=cadence_s, done=False, seq=seq, options=options, status=status, reason=reason
+        kept = msgspec.structs.replace(
+            existing, priority=kept_priority, cadence_s=wanted.cadence_s or existing.cadence_s
         )
+        if is_declaration:
+            stated = {*given} if priority is None else {*given, "priority"}
+            merged = with_values(kept, extended(msgspec.to_builtins(existing.options), given))
+            merged = msgspec.structs.replace(merged, cadence_s=wanted.cadence_s, declared={})
+            self._upsert(merged, unstated=existing.declared.keys() - stated - {"cadence_s"}, emit=emit)
+        elif (goal := self._opened(updated(kept, given, None))) != existing:
+            self._store(goal)
+
+    def _upsert(self, wanted: Goal, *, unstated: Collection[str] = (), emit: bool = False) -> None:
+        """Add or reopen a goal, or update an unfinished one. With `emit`, store it even if nothing has changed.
+
+        `unstated` names the options for which `wanted` only repeats the current values.
+        """
+        existing = self._goals.get(wanted.id)
+        if existing is not None:
+            if wanted.cadence_s is None:
+                wanted = msgspec.structs.replace(wanted, cadence_s=existing.cadence_s)
+                unstated = {*unstated, "cadence_s"}
+            if wanted.options == GoalOptions():
+                wanted = msgspec.structs.replace(wanted, options=existing.options)
+                unstated = {*unstated, *GoalOptions.__struct_fields__}
+            if existing.declared:
+                wanted = redeclared(existing, wanted, unstated)
+        goal = self._opened(wanted)
         if emit or goal != existing:
             self._store(goal)
+
+    def _opened(self, goal: Goal) -> Goal:
+        """Return the goal with its current place and state or, if it is new or finished, as the last active one."""
+        existing = self._goals.get(goal.id)
+        if existing is not None and not existing.done:
+            return msgspec.structs.replace(
+                goal, done=False, seq=existing.seq, status=existing.status, reason=existing.reason
+            )
+        self._next_seq += 1
+        return msgspec.structs.replace(goal, done=False, seq=self._next_seq - 1, status="active", reason="")
 
     def _store(self, goal: Goal) -> None:
         self._goals[goal.id] = goal
@@ -290,7 +389,7 @@ class GoalQueue:
 def _view(goal: Goal, progress: Progress) -> GoalView:
     options = goal.options
     # Values that were measured with an earlier metric are not shown.
-    current = progress if progress.metric == options.metric else Progress()
+    current = progress if progress.is_of_metric(options) else Progress()
     view: GoalView = {
         "id": goal.id,
         "desc": goal.desc,
@@ -317,32 +416,25 @@ def _view(goal: Goal, progress: Progress) -> GoalView:
         view["held_by"] = list(progress.held_by)
     if (confirmed := confirmed_value(current.confirmation, options)) is not None:
         view["confirmed"] = confirmed
+    if options.feedback:
+        view["awaiting_feedback"] = current.awaiting
+    if current.score_error and not goal.reason:
+        view["reason"] = f"its feedback gives no score: {current.score_error}"
     return view
+
+
+def _removal_warning(before: Goal, after: Goal) -> str:
+    """Return a warning if `add` has taken the metric, the strategies or the budget from a goal."""
+    names = ("metric", "strategies", "budget")
+    removed = [name for name in names if getattr(before.options, name) and not getattr(after.options, name)]
+    if not removed:
+        return ""
+    return (
+        f"adding the goal {after.desc!r} again has removed its {' and '.join(removed)}; "
+        "to change only some options, use goals.update or `wsaios goal update`"
+    )
 
 
 def _rank(goal: Goal) -> tuple[int, int, str]:
     """Return a goal's entry in the heap: the highest priority sorts first, and then the earliest arrival."""
     return (-goal.priority, goal.seq, goal.id)
-
-
-def _check_arguments(desc: object, priority: object, cadence_s: object, tenant: object) -> None:
-    for name, text in (("desc", desc), ("tenant", tenant)):
-        if not isinstance(text, str) or not text.strip():
-            raise InvalidInput(f"goal {name}", f"must be a non-blank string, not {text!r}")
-        checked(text, f"goal {name}")
-    # A goal's actions run as tasks with its priority and tenant, so the same rules apply.
-    if len(str(tenant)) > NAME_LENGTH or not str(tenant).isprintable():
-        raise InvalidInput("goal tenant", f"must be 1 to {NAME_LENGTH} printable characters, not {tenant!r:.80}")
-    if isinstance(priority, bool) or not isinstance(priority, int):
-        raise InvalidInput(
-            "goal priority", f"{priority!r} is not an int; larger goes first, and the default is {DEFAULT_PRIORITY}"
-        )
-    if not -PRIORITY_INPUT_MAX <= priority <= PRIORITY_INPUT_MAX:
-        raise InvalidInput(
-            "goal priority", f"must be from {-PRIORITY_INPUT_MAX} to {PRIORITY_INPUT_MAX}, like a task's priority"
-        )
-    if cadence_s is None:
-        return
-    if isinstance(cadence_s, bool) or not isinstance(cadence_s, (int, float)) or not 0 < cadence_s <= LONGEST_WAIT_S:
-        reason = f"must be a number of seconds above 0 and at most {LONGEST_WAIT_S:g}"
-        raise InvalidInput("goal cadence_s", reason)

@@ -8,8 +8,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from wsaios.kernel.goals.cycle import Cycle, Evidence
+from wsaios.kernel.goals.goal import Goal
 from wsaios.kernel.goals.space import Strategy
-from wsaios.kernel.ports.components import CoreComponents
+from wsaios.kernel.ports.components import CoreComponents, Optimizer
 from wsaios.kernel.ports.events import Emit
 from wsaios.kernel.ports.rules import Verdict
 from wsaios.kernel.ports.search import Question, Suggestion
@@ -27,6 +28,14 @@ _MAX_NOTES: Final = 20
 _NO_STRATEGY: Final = "it has no strategies; give it `strategies`, or call optimizer.init"
 
 
+def searches(goal: Goal, optimizer: Optimizer) -> bool:
+    """Return whether a goal searches for the best setting, using the results of its own cycles.
+
+    Otherwise it picks one of the optimizer's templates, by outcomes that all such goals share.
+    """
+    return bool(goal.options.metric or goal.options.strategies) or any(map(has_ranges, optimizer.templates()))
+
+
 class Decisions:
     """Turns a goal that is due into a plan. `emit` sends the events of the rules."""
 
@@ -39,31 +48,21 @@ class Decisions:
         self._samplers = components.samplers
         self._emit = emit
 
-    def searches(self, tracked: TrackedGoal) -> bool:
-        """Return whether a goal searches for the best setting, using the results of its own cycles.
-
-        Otherwise it picks one of the optimizer's templates, by outcomes that all such goals share.
-        """
-        options = tracked.goal.options
-        return bool(options.metric or options.strategies) or any(
-            map(has_ranges, self._components.optimizer.templates())
-        )
-
     def decide(self, tracked: TrackedGoal, suggestion: Suggestion | None = None) -> str:
         """Start a plan, or ask the samplers for a setting. Return why neither is possible, or an empty string.
 
         The rules are asked again when the `suggestion` arrives, because the state may have changed in the meantime.
         """
-        searches = self.searches(tracked)
         optimizer = self._components.optimizer
-        candidates, templates = self._candidates(tracked, searches=searches)
+        is_searching = searches(tracked.goal, optimizer)
+        candidates, templates = self._candidates(tracked, searches=is_searching)
         feasible = {strategy.key: strategy for strategy in candidates.feasible}
         if tracked.metric.fault or not feasible:
             self._emit_rule_events(tracked, candidates)
             reasons = "; ".join(candidates.notes[:_MAX_NOTES])
             return tracked.metric.fault or (f"no strategy is feasible: {reasons}" if reasons else _NO_STRATEGY)
         top_strategy = candidates.feasible[0]
-        if not searches:
+        if not is_searching:
             self._start(tracked, candidates, *self._choose_template(tracked, feasible, templates))
         elif (to_confirm := _confirmation_trial(tracked, feasible)) is not None:
             self._start(tracked, candidates, *to_confirm)
@@ -82,7 +81,9 @@ class Decisions:
                 if estimate.strategy in feasible and feasible[estimate.strategy].holds(estimate.params)
             ]
             size = options.size or max(2, optimizer.size)
-            tracked.question = Question(candidates.feasible, feasible_estimates, options.sampler, size)
+            tracked.question = Question(
+                candidates.feasible, feasible_estimates, options.sampler, size, awaited=tracked.awaited()
+            )
             self._samplers.ask(tracked.goal.id, tracked.question)
         return ""
 
@@ -165,7 +166,7 @@ class Decisions:
         now_us = self._table.now_us
         metric = tracked.metric
         tracked.measure()
-        estimates = tracked.estimates[:_EVIDENCE_SETTINGS] if self.searches(tracked) else []
+        estimates = tracked.estimates[:_EVIDENCE_SETTINGS] if searches(goal, self._components.optimizer) else []
         cycle = Cycle(
             number=tracked.progress.cycles + 1,
             begun_us=now_us,
@@ -182,6 +183,7 @@ class Decisions:
             workflow=strategy.workflow,
             params=params,
             before=tracked.progress.value,
+            feedback={} if goal.options.feedback else None,
         )
         # A plan keeps its results only under the variables that are listed here.
         inputs: dict[str, Any] = {name: {} for name in ("result", "results") if name in metric.inputs}

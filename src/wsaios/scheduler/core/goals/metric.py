@@ -1,17 +1,27 @@
 """Reading a goal's metric from the state and from a cycle's results."""
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final
 
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.expression import Expression, Expressions
+from wsaios.kernel.goals.cycle import MAX_VALUE, Cycle
 from wsaios.kernel.goals.goal import GoalOptions
 from wsaios.kernel.ports.components import States
 
-_MAX_VALUE: Final = 1e100
-"""Larger values could overflow in the optimizer's sums of squares."""
+_INTEGER: Final = re.compile(
+    r"""  "(?:[^"\\]|\\.)*" | '(?:[^'\\]|\\.)*'  # skip strings,
+        | (?<=[\w)\]])\[\s*\d+\s*\]              # indexes
+        | \d[eE][+-]\d+                          # and exponents
+        | (?<![\w.])(?P<integer>\d+)(?![\w.])
+    """,
+    re.VERBOSE,
+)
+_CONVERTED_DEPTH: Final = 32
+"""A result may be nested more deeply than Python can recurse."""
 _SHOWN_FIELDS: Final = 20
 _SHOWN_DEPTH: Final = 4
 
@@ -29,6 +39,8 @@ class Metric:
         self._state = state
         self._state_key = options.state_key
         self._expression: Expression | None = None
+        self._real_expression: Expression | None = None
+        self._feedback_names = set(options.feedback_names)
         self.paths = [tuple(self._state_key.split("."))] if self._state_key else []
         self.inputs: set[str] = set()
         self.fault = ""
@@ -39,6 +51,8 @@ class Metric:
             return
         try:
             self._expression = expressions.compile(options.metric)
+            if options.feedback:
+                self._real_expression = expressions.compile(_with_real_literals(options.metric))
         except WsaiosError as error:
             self.fault = f"its metric cannot be compiled: {error}"
             return
@@ -48,9 +62,30 @@ class Metric:
 
     def read(self, inputs: Mapping[str, Any]) -> tuple[float | None, str]:
         """Return the metric's value, or None and the reason. A goal without a metric has neither."""
+        return self._evaluate(self._expression, inputs)
+
+    def select(self, results: Mapping[str, Any]) -> dict[str, Any]:
+        """Return only those parts of `result` and `results` that the metric reads."""
+        references = () if self._expression is None else self._expression.references
+        return dict(_parts(dict(results), [reference.path for reference in references]))
+
+    def score(self, cycle: Cycle) -> tuple[float | None, str]:
+        """Return the score from a cycle's feedback, or None and the reason, which is empty while values are missing.
+
+        CEL does not mix integers and real numbers, so all numbers are made real. An expression that needs integers, as
+        for a remainder, is evaluated as it was written.
+        """
+        variables = {**variables_of(cycle, cycle.inputs), "feedback": cycle.feedback}
+        value, error = self._evaluate(self._real_expression, _with_real_numbers(variables))
+        if value is None:
+            value, _ = self.read(variables)
+        is_complete = self._feedback_names.issubset(cycle.feedback or ())
+        return value, error if value is None and is_complete else ""
+
+    def _evaluate(self, expression: Expression | None, inputs: Mapping[str, Any]) -> tuple[float | None, str]:
         try:
-            if self._expression is not None:
-                value = self._expression.evaluate({**inputs, "state": self._state.view(self.paths)})
+            if expression is not None:
+                value = expression.evaluate({**inputs, "state": self._state.view(self.paths)})
             elif self._state_key:
                 value = self._state.get(self._state_key)
             else:
@@ -61,9 +96,34 @@ class Metric:
             if not self._state_key:
                 return None, "the metric is null"
             return None, f"the metric has no value: nothing has set {self._state_key}"
-        if not isinstance(value, int | float) or not abs(value) <= _MAX_VALUE:
-            return None, f"the metric must be a number within ±{_MAX_VALUE:g}, not {value!r:.80}"
+        if not isinstance(value, int | float) or not abs(value) <= MAX_VALUE:
+            return None, f"the metric must be a number within ±{MAX_VALUE:g}, not {value!r:.80}"
         return float(value), ""
+
+
+def variables_of(cycle: Cycle, results: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what a metric can read of a cycle, given its `result` and `results`."""
+    usage = {"seconds": cycle.seconds, "tokens": cycle.tokens, "cost": cycle.cost}
+    return {**results, "usage": usage, "params": cycle.params}
+
+
+def _parts(value: Any, paths: Sequence[tuple[str, ...]]) -> Any:
+    if not isinstance(value, dict) or () in paths:
+        return value
+    keys = {path[0] for path in paths}
+    return {key: _parts(value[key], [path[1:] for path in paths if path[0] == key]) for key in value if key in keys}
+
+
+def _with_real_literals(source: str) -> str:
+    return _INTEGER.sub(lambda match: f"{match[0]}.0" if match["integer"] else match[0], source)
+
+
+def _with_real_numbers(value: Any, depth: int = 0) -> Any:
+    if isinstance(value, dict) and depth < _CONVERTED_DEPTH:
+        return {key: _with_real_numbers(item, depth + 1) for key, item in value.items()}
+    if isinstance(value, list) and depth < _CONVERTED_DEPTH:
+        return [_with_real_numbers(item, depth + 1) for item in value]
+    return float(value) if type(value) is int and abs(value) <= MAX_VALUE else value
 
 
 def describe_results(inputs: Mapping[str, Any]) -> str:

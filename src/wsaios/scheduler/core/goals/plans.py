@@ -11,10 +11,12 @@ from wsaios.definitions.triggers.targets import check_run
 from wsaios.kernel.accounts import NO_LINEAGE, Lineage
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.feedback import CYCLE_IDS, CycleRef
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.components import States
 from wsaios.kernel.ports.events import Act, Closed, Scope, Submit
 from wsaios.kernel.ports.ledger import ById, QueryResult
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.run import NewRun, Run, RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import NewTask, Outcome
@@ -28,6 +30,7 @@ from wsaios.scheduler.core.workflows.runs import Runs
 
 _PLAN: Final = "plan"
 _MAX_ERROR_CHARS: Final = 500
+_MAX_NAMING_STEPS: Final = 100
 _ENDED_UNOBSERVED: Final = "its work ended while no scheduler pursued goals"
 
 
@@ -75,6 +78,11 @@ def actions_in(facts: Iterable[tuple[str, str, Any]]) -> dict[int, Lineage]:
     """Return the lineage of each task that a stored plan waits for."""
     plans = [msgspec.convert(value, GoalPlan) for component, _, value in facts if component == _PLAN]
     return {plan.task: plan.lineage for plan in plans if plan.task}
+
+
+def index_record(goal: str, cycle: Cycle, work_id: str) -> RecordChange:
+    """Return the record by which feedback for a task or run finds its cycle."""
+    return RecordChange(CYCLE_IDS, work_id, msgspec.json.encode(CycleRef(goal, cycle.number)))
 
 
 class PlanListener(Protocol):
@@ -172,6 +180,7 @@ class Plans:
                 if step is None:
                     self._task_ended(plan, end)
                 else:
+                    self._add_step(plan, end.outcome)
                     self.store(plan)
         for run in runs:
             if run.id in self._by_work_id:
@@ -200,6 +209,18 @@ class Plans:
             plan.cycle.interruption = "outage"
             self.store(plan)
 
+    def _add_work(self, plan: GoalPlan, work_id: str) -> None:
+        plan.cycle.tasks.append(work_id)
+        if plan.cycle.feedback is not None:
+            self._table.commit.records.append(index_record(plan.goal, plan.cycle, work_id))
+
+    def _add_step(self, plan: GoalPlan, outcome: Outcome) -> None:
+        """Let feedback name a cycle by a step's task, which is the id that its handler knows."""
+        if plan.cycle.feedback is not None and len(plan.cycle.steps) < _MAX_NAMING_STEPS:
+            task_id = encode(outcome.id)
+            plan.cycle.steps.append(task_id)
+            self._table.commit.records.append(index_record(plan.goal, plan.cycle, task_id))
+
     def _add_run_time(self, plan: GoalPlan, outcome: Outcome) -> None:
         """Add a task's run time to its cycle. Time spent in the queue does not count."""
         body = outcome.body
@@ -227,7 +248,7 @@ class Plans:
         except WsaiosError as error:
             self._end(plan, str(error))
             return
-        plan.cycle.tasks.append(encode(plan.run, "run"))
+        self._add_work(plan, encode(plan.run, "run"))
         self._by_work_id[plan.run] = plan
         self.store(plan)
 
@@ -246,7 +267,7 @@ class Plans:
         self._admission.submit(Submit(None, [new]))
         plan.task = new.id
         plan.bound = bound
-        plan.cycle.tasks.append(encode(new.id))
+        self._add_work(plan, encode(new.id))
         self._by_work_id[new.id] = plan
         self.store(plan)
 

@@ -1,5 +1,6 @@
 """What the goal loop holds in memory for one goal, and the changes of its state."""
 
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -7,10 +8,12 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.confirmation import after_cycle, confirmed_value, is_about, unless_refuted
-from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, Cycle, cycle_key, recent
+from wsaios.kernel.goals.cycle import CYCLES, CYCLES_KEPT, Cycle, cycle_key
 from wsaios.kernel.goals.estimate import Estimate
+from wsaios.kernel.goals.feedback import informative, remembered
+from wsaios.kernel.goals.fitness import is_cumulative
 from wsaios.kernel.goals.goal import Best, Goal, GoalState, Progress
-from wsaios.kernel.goals.space import Strategy, strategy_of
+from wsaios.kernel.goals.space import Strategy, setting_key, strategy_of
 from wsaios.kernel.ports.components import PROGRESS, Optimizer
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.ports.search import Question
@@ -20,6 +23,7 @@ from wsaios.scheduler.core.goals.metric import Metric
 
 _CYCLES_FOR_RULES: Final = 10
 """How many cycles the rules see."""
+_MIN_INHERITING_CYCLES: Final = 3
 _DEFAULT_TIMEOUT_S: Final = 3600.0
 
 
@@ -46,6 +50,7 @@ class TrackedGoal:
         self.loaded = True
         self.question: Question | None = None
         self.lane = self.mistakes = ""
+        self._warnings: set[str] = set()
         self.due_us = 0
         self.wake_us: int | None = None
         self.update(goal, metric)
@@ -56,13 +61,18 @@ class TrackedGoal:
         self.metric = metric
         progress = self.progress
         self.strategies = [strategy_of(strategy, "strategy") for strategy in goal.options.strategies]
-        if progress.metric != goal.options.metric:
+        progress.has_cycle_ids |= goal.options.feedback
+        if not progress.is_of_metric(goal.options):
             progress.metric = goal.options.metric
+            progress.feedback = goal.options.feedback
+            progress.awaiting = 0
+            progress.score_error = ""
             progress.since = progress.cycles
             progress.inputs = {}
             progress.unmeasured = 0
             progress.baseline = progress.value = progress.best = progress.confirmation = None
             self.cycles.clear()
+            self._warnings.clear()
         progress.confirmation = unless_refuted(progress.confirmation, goal.options)
 
     @property
@@ -132,22 +142,77 @@ class TrackedGoal:
         progress.confirmation = after_cycle(progress.confirmation, cycle, self.goal.options)
         if self.confirmed is not None and not self.metric.paths:
             progress.value = self.confirmed
-        self.cycles = recent([*self.cycles, cycle])
+        progress.awaiting += self.count_awaiting([cycle])
+        self.cycles = remembered([*self.cycles, cycle], self.goal.options)
         self.estimate(optimizer)
-        commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
-        if cycle.number > CYCLES_KEPT:
+        self._store_cycle(cycle, commit)
+        # `LateScores` deletes the cycles that ids refer to.
+        if cycle.number > CYCLES_KEPT and not progress.has_cycle_ids:
             commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number - CYCLES_KEPT), None))
-        # The stored record has these two. The copy in memory does not need them.
+        self.store(commit)
+
+    def revise(self, cycles: Sequence[Cycle], optimizer: Optimizer, commit: Commit) -> None:
+        """Store finished cycles that have got feedback, given oldest first, and learn from their scores."""
+        progress = self.progress
+        options = self.goal.options
+        if current := [cycle for cycle in cycles if cycle.number > progress.since]:
+            by_number = {cycle.number: cycle for cycle in (*self.cycles, *current)}
+            self.cycles = remembered([by_number[number] for number in sorted(by_number)], options)
+            scores = [cycle.value for cycle in self.cycles if cycle.value is not None]
+            progress.value = scores[-1] if scores else None
+            if not scores:
+                progress.best = None
+            elif progress.baseline is None:
+                progress.baseline = scores[0]
+            # This also sets the rewards of the cycles that are too old to stay in memory.
+            optimizer.estimate(current, options, progress.baseline)
+            self.estimate(optimizer)
+        for cycle in cycles:
+            self._store_cycle(cycle, commit)
+        self.store(commit)
+
+    def _store_cycle(self, cycle: Cycle, commit: Commit) -> None:
+        commit.records.append(RecordChange(CYCLES, cycle_key(self.goal.id, cycle.number), msgspec.json.encode(cycle)))
+        # The stored record has these. The copy in memory does not need them.
         cycle.evidence = []
         cycle.notes = []
-        self.store(commit)
+        cycle.steps = []
+        cycle.inputs = {}
+
+    def count_awaiting(self, cycles: Iterable[Cycle]) -> int:
+        """Count those of the cycles that await feedback for the current metric."""
+        return sum(cycle.awaits_feedback and cycle.number > self.progress.since for cycle in cycles)
+
+    def awaited(self) -> frozenset[bytes] | None:
+        """Return the keys of the settings whose recent cycles await feedback, or None if the goal takes none."""
+        if not self.goal.options.feedback:
+            return None
+        return frozenset(setting_key(cycle.strategy, cycle.params) for cycle in self.cycles if cycle.awaits_feedback)
+
+    def is_first_warning(self, subject: str) -> bool:
+        """Note a warning, and return whether it is this metric's first on the subject."""
+        is_first = subject not in self._warnings
+        self._warnings.add(subject)
+        return is_first
+
+    def inheriting_cycle(self) -> Cycle | None:
+        """Return a cycle of the best strategy, if that never changes a score in the state which others change."""
+        if not self.estimates or not self.metric.paths or self.metric.inputs:
+            return None
+        best = self.estimates[0].strategy
+        measured = [cycle for cycle in self.cycles if not cycle.error]
+        changing = {cycle.strategy for cycle in measured if cycle.value != cycle.before}
+        own = [cycle for cycle in measured if cycle.strategy == best]
+        inherits = bool(changing) and best not in changing and len(own) >= _MIN_INHERITING_CYCLES
+        return own[0] if inherits and not is_cumulative(measured, self.goal.options) else None
 
     def estimate(self, optimizer: Optimizer) -> None:
         """Compute the estimates from the cycles in memory, and choose the best setting that the goal may still use.
 
         A confirmed setting comes before all others.
         """
-        self.estimates = optimizer.estimate(self.cycles, self.goal.options, self.progress.baseline)
+        options = self.goal.options
+        self.estimates = optimizer.estimate(informative(self.cycles, options), options, self.progress.baseline)
         succeeded = {cycle.number: cycle for cycle in self.cycles if not cycle.error}
         offered = self.offered(optimizer)
         confirmation = None if self.confirmed is None else self.progress.confirmation
@@ -207,9 +272,10 @@ class TrackedGoal:
         return facts | {"value": progress.value, "cycles": progress.cycles, "spent": spent}
 
     def outcomes(self) -> list[dict[str, Any]]:
-        """Return the latest cycles as the rules see them, newest first."""
+        """Return the latest cycles as the rules see them, newest first, without those that await feedback."""
+        known = informative(self.cycles, self.goal.options)
         names = ("actions", "workflow", "params", "reward", "value", "error", "tokens", "cost")
         return [
             {name: getattr(cycle, name) for name in names} | {"ok": not cycle.error, "duration_s": cycle.seconds}
-            for cycle in reversed(self.cycles[-_CYCLES_FOR_RULES:])
+            for cycle in reversed(known[-_CYCLES_FOR_RULES:])
         ]

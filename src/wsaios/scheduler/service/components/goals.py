@@ -1,6 +1,6 @@
 """Adding, controlling and inspecting goals from other processes."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -8,11 +8,13 @@ import msgspec
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.errors import InvalidInput, UnknownGoal
 from wsaios.kernel.goals.cycle import CYCLES, Cycle, cycle_key
+from wsaios.kernel.goals.feedback import Refusal, Report
 from wsaios.kernel.goals.goal import GoalVerb, GoalView
 from wsaios.kernel.ports.components import Goals
 from wsaios.kernel.ports.events import Barrier
 from wsaios.kernel.task import DEFAULT_TENANT, NAME_LENGTH
 from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.components.feedback import FeedbackService
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.records import RecordService
 
@@ -27,16 +29,43 @@ class GoalService:
         self._loop = loop
         self._records = records
         self.queue: Goals | None = None
+        self.feedback: FeedbackService | None = None
 
     async def add(
-        self, desc: str, priority: int | None, cadence_s: float | None, tenant: str | None, options: Mapping[str, Any]
+        self,
+        desc: str,
+        priority: int | None,
+        cadence_s: float | None,
+        tenant: str | None,
+        options: Mapping[str, Any],
+        extension: Mapping[str, Any],
     ) -> GoalView:
-        """Add or update a goal; see `GoalQueue.add`."""
+        """Add or update a goal; see `GoalQueue.add`, and `AddGoal` for `extension`."""
         if repeated := options.keys() & {"self", "desc", "priority", "cadence_s", "tenant"}:
             raise InvalidInput(f"goal {min(repeated)}", "is not an option")
         tenant = DEFAULT_TENANT if tenant is None else tenant
-        goal = self._goals().add(desc, priority, cadence_s=cadence_s, tenant=tenant, **options)
+        if extension and any(
+            view["desc"] == desc and view["state"] != "abandoned" for view in await self.views("", tenant)
+        ):
+            options = extension
+        goal, warning = self._goals().declare(desc, priority, cadence_s, tenant, options)
+        view = await self._committed(goal)
+        if warning:
+            view["warning"] = warning
+        return view
+
+    async def update(self, goal: str, options: Mapping[str, Any]) -> GoalView:
+        """Change only these options of a goal; see `GoalQueue.update`."""
+        if "goal" in options:
+            raise InvalidInput("goal", "is not an option")
+        self._goals().update(goal, **options)
         return await self._committed(goal)
+
+    async def record_feedback(self, reports: Sequence[Report], tenant: str, *, skips_unread: bool) -> list[Refusal]:
+        """Record values for cycles; see `FeedbackService.record`."""
+        if self.feedback is None or not self._loop.running():
+            raise self._loop.not_running()
+        return await self.feedback.record(reports, tenant, skips_unread=skips_unread)
 
     async def act(self, verb: GoalVerb, goal: str, reason: str = "") -> GoalView:
         """Pause, resume or finish a goal. `reason` is shown for a pause."""

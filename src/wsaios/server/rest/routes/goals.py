@@ -1,12 +1,13 @@
 """Add, control and inspect goals."""
 
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 
 from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.feedback import report_of
 from wsaios.kernel.goals.goal import GoalOptions, GoalView, Positive
-from wsaios.kernel.goals.report import REPORTED_CYCLES, tried_settings
+from wsaios.kernel.goals.report import REPORTED_CYCLES, needs_earlier, tried_settings
 from wsaios.kernel.goals.settings import TriedSettings
 from wsaios.scheduler.api import requests
 from wsaios.server.access.identity import Role
@@ -27,12 +28,32 @@ class NewGoal(GoalOptions, frozen=True, kw_only=True):
     tenant: Name | None = None
 
 
+class Feedback(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Values for the cycle that a task or a workflow run belongs to, by the names that the goal's metric reads."""
+
+    task_id: Name
+    values: dict[str, float]
+
+
 @routes.add("POST", "/goals", Role.OPERATOR, status=201)
 async def add_goal(call: Call, body: NewGoal) -> GoalView:
     """Add a goal, or update the one with this description. Only a global admin's metric may read the state."""
     given = msgspec.to_builtins(body)
     options = {name: value for name, value in given.items() if name in GoalOptions.__struct_fields__}
     return await call.guard.ask(requests.AddGoal(body.desc, body.priority, body.cadence_s, body.tenant, options))
+
+
+@routes.add("PATCH", "/goals/{goal_id}", Role.OPERATOR)
+async def update_goal(call: Call, goal_id: Name, body: dict[str, Any]) -> GoalView:
+    """Change only the given options of a goal, its `priority` or its `cadence_s`. Null restores a default."""
+    return await call.guard.ask(requests.UpdateGoal(goal_id, body))
+
+
+@routes.add("POST", "/goals/feedback", Role.SUBMITTER, status=204)
+async def send_goal_feedback(call: Call, body: Feedback) -> None:
+    """Report values for a cycle of a goal with `feedback`. Each replaces an earlier value of its name."""
+    if refusals := await call.guard.ask(requests.GoalFeedback([report_of(body.task_id, body.values)])):
+        raise refusals[0].error()
 
 
 @routes.add("GET", "/goals", Role.VIEWER)
@@ -60,6 +81,11 @@ async def get_goal_settings(call: Call, goal_id: Name) -> TriedSettings:
     """Get the settings that a goal has recently tried, each with its trials, mean score and cost."""
     (goal,) = await call.guard.ask(requests.ListGoals(goal_id))
     cycles = await call.guard.ask(requests.GoalCycles(goal_id, 0, REPORTED_CYCLES))
+    while needs_earlier(goal, cycles):
+        earlier = await call.guard.ask(requests.GoalCycles(goal_id, cycles[-1].number, REPORTED_CYCLES))
+        if not earlier:
+            break
+        cycles += earlier
     return tried_settings(goal, reversed(cycles))
 
 
