@@ -14,6 +14,7 @@ from wsaios.tables.file_notes import MAX_NAMED, encoding_notes, file_list
 
 ATTACH_SCANS: Final = option("attach_scans", value=True)
 OCR: Final = option("ocr", value=True)
+_UNREAD_SCRIPTS: Final = "Cyrillic, Korean, Hebrew, Arabic, Thai and Indian scripts, and many Vietnamese letters"
 _LARGE_FACTOR: Final = 10
 _MIN_LARGE_CHARS: Final = 20_000
 
@@ -78,6 +79,8 @@ class DocumentNotes:
             yield f"{amount(len(failed), 'document')} cannot be sent, and will fail at no cost: {names}"
         if self._recognised:
             yield f"read by OCR, which can confuse characters such as O and 0: {file_list(self._recognised)}"
+        if self._recognised or self._pending:
+            yield f"OCR leaves out {_UNREAD_SCRIPTS}; for such files, use another converter or " + ATTACH_SCANS
         if self._for_ocr:
             yield f"to recognise the text of the {amount(self._for_ocr, 'file')} with scans or photos, add " + OCR
         if self._scans:

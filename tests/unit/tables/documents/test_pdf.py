@@ -129,3 +129,23 @@ def test_a_page_that_would_take_too_much_memory_is_refused(monkeypatch):
 def test_a_page_is_limited_by_its_commands_and_not_by_their_bytes(monkeypatch):
     monkeypatch.setattr(pdf, "MAX_PAGE_MEMORY_BYTES", 100_000)
     assert read("a.pdf", drawn_pdf(typed("Map") + "123.456 234.567 l\n" * 250)).text == "Map"
+
+
+STAMP = "Filed and sealed. " * 14
+
+
+@pytest.mark.parametrize(
+    "page, is_scan",
+    [
+        (SCAN + typed(STAMP, y=3, size=2), True),
+        (SCAN + typed(STAMP, y=3, size=2) + typed(STAMP, y=95, size=2), True),
+        (SCAN + "0 1 -1 0 15 0 cm " + typed(STAMP, x=2, y=0, size=0.8), True),
+        (SCAN + typed(STAMP, y=3, size=2) + typed("A typed line"), False),
+        (typed(STAMP, y=3, size=2), False),
+    ],
+    ids=["footer", "header and footer", "side", "text on a background", "no picture"],
+)
+def test_a_long_stamp_in_the_margins_does_not_hide_a_scan(page, is_scan):
+    document = read("a.pdf", drawn_pdf(page))
+    assert document.is_scan == is_scan
+    assert "Filed and sealed." in document.text

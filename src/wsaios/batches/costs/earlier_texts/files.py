@@ -85,7 +85,9 @@ class FileTexts:
     async def _stored(self, numbers: Iterable[int], key_of: Callable[[int], str]) -> NumberedDocuments:
         tracked = self._tracked(numbers)
         async for position, document in stored_documents(self._ask, list(map(key_of, tracked))):
-            if self._table.may_keep(tracked[position], document):
+            # A reader that saw no scan in a file gave the same text with and without the option `ocr`.
+            saw_no_scan = document.text and not (document.is_scan or document.is_recognised or document.pages)
+            if saw_no_scan or self._table.may_keep(tracked[position], document):
                 yield tracked[position], document
 
     def _tracked(self, numbers: Iterable[int]) -> list[int]:

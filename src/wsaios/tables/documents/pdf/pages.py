@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from pypdf.generic import ContentStream
 
-_MIN_TEXT_CHARS: Final = 200
-"""A scan may have a stamp or a page number as text, but not this much."""
+MIN_TEXT_CHARS: Final = 200
+"""A scan may have a stamp or a page number as text, but this much only in its margins."""
 _MIN_PICTURE_SHARE: Final = 0.3
 _MIN_OUTLINE_BYTES: Final = 20_000
 """A page without text that draws this much has letters as outlines, or a figure."""
@@ -33,9 +33,9 @@ def is_garbled(text: str) -> bool:
     return has_many_unknown or _GLYPH_NAMES.search(text) is not None
 
 
-def is_scanned(page: Any, text: str) -> bool:
-    """Return whether a page has little text, and much that is only drawn. A photograph counts too."""
-    if len(text) >= _MIN_TEXT_CHARS or (contents := page.get_contents()) is None:
+def is_scanned(page: Any, text: str, *, is_in_margins: bool = False) -> bool:
+    """Return whether a page has little text or only a stamp, and much that is only drawn. A photograph counts too."""
+    if (len(text) >= MIN_TEXT_CHARS and not is_in_margins) or (contents := page.get_contents()) is None:
         return False
     if not text and len(contents.get_data()) >= _MIN_OUTLINE_BYTES:
         return True

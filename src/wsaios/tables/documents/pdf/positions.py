@@ -11,7 +11,7 @@ from wsaios.tables.documents.pdf.continued_tables import ContinuedTables
 from wsaios.tables.documents.pdf.forms import FieldValue
 from wsaios.tables.documents.pdf.layout import corrected
 from wsaios.tables.documents.pdf.lines import Line, Span
-from wsaios.tables.documents.pdf.pages import is_garbled
+from wsaios.tables.documents.pdf.pages import MIN_TEXT_CHARS, is_garbled
 
 _MISSING: Final = "tables may be scrambled, because pypdfium2 is not installed (pip install pypdfium2)"
 _FAILED: Final = "tables may be scrambled, because pdfium could not place their words"
@@ -26,6 +26,7 @@ class PageText(NamedTuple):
     has_unseen_amount: bool = False
     note: str = ""
     is_provisional: bool = False
+    is_in_margins: bool = False
 
 
 def with_positions(
@@ -56,6 +57,9 @@ def with_positions(
                     if reader.has_unseen_amount(index, page.text):
                         page = page._replace(has_unseen_amount=True)
                         seeks_unseen = False
+            if is_current and len(text) >= MIN_TEXT_CHARS:
+                with suppress(Exception):  # as above
+                    page = page._replace(is_in_margins=reader.has_only_margin_text(index))
             pages.append(page)
             tables.add_page(page.text, blocks if is_current else ())
     tables.end_table()

@@ -87,7 +87,7 @@ def _unread_text(page: Any, drawn: str, page_text: PageText) -> str:
     """Return the words that name a page whose text is incomplete, such as ``scanned``, or ""."""
     if page_text.is_garbled:
         return "garbled"
-    if is_scanned(page, drawn):
+    if is_scanned(page, drawn, is_in_margins=page_text.is_in_margins):
         return "scanned"
     return "some characters on" if page_text.lacks_characters else ""
 

@@ -23,6 +23,8 @@ _WORD: Final = re.compile(r"[^\s\0]+")
 _HYPHENS: Final = str.maketrans("\x02\ufffe", "--")
 """What pdfium writes for a hyphen at the end of a line."""
 _MAX_SKEW_DEGREES: Final = 5
+_MARGIN_SHARE: Final = 0.1
+"""The share of a page, on each side, where courts and signing services put their stamps."""
 # These are shares of the font's size.
 _MAX_LETTER_GAP: Final = 0.25
 _MAX_LETTER_SHIFT: Final = 0.12
@@ -54,6 +56,15 @@ class WordReader:
             return False
         with self._opened(index) as (page, text_page):
             return has_unseen_amount(page, text_page, _text_of(text_page))
+
+    def has_only_margin_text(self, index: int) -> bool:
+        """Return whether a page has characters, but none between its margins. Raises whatever pdfium raises."""
+        with self._opened(index) as (page, text_page):
+            left, bottom, right, top = page.get_bbox()
+            margin_x = _MARGIN_SHARE * (right - left)
+            margin_y = _MARGIN_SHARE * (top - bottom)
+            body = text_page.get_text_bounded(left + margin_x, bottom + margin_y, right - margin_x, top - margin_y)
+            return text_page.count_chars() > 0 and not body.strip()
 
     def close(self) -> None:
         """Release pdfium's memory."""
