@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.schema_cost import pointed_at
-from wsaios.kernel.value_type import ANY, JSON, ValueType
+from wsaios.kernel.value_type import ANY, JSON, FieldPath, ValueType
 
 _MAX_DEPTH: Final = 12
 _MAX_STEPS: Final = 5000
@@ -27,6 +27,36 @@ def type_of(schema: object, *, from_fields: bool = False) -> ValueType:
     if not from_fields:
         return answer
     return replace(answer, fields={name: replace(field, from_fields=True) for name, field in answer.fields.items()})
+
+
+def label_lists(schema: object) -> list[FieldPath]:
+    """Return the paths of the lists whose items are labels, or must be unique."""
+    answer = type_of(schema)
+    if answer.is_labels:
+        return [()]
+    paths = []
+    for path, _ in [((), answer), *answer.nested()]:
+        parts = _with_subschemas([schema], schema)
+        for name in path:
+            parts = _with_subschemas([part.get("properties", {}).get(name) for part in parts], schema)
+        items = _with_subschemas([part.get("items") for part in parts], schema)
+        if any(part.get("uniqueItems") for part in parts) or any("enum" in item for item in items):
+            paths.append(path)
+    return paths
+
+
+def _with_subschemas(parts: Sequence[object], root: object) -> list[dict[str, Any]]:
+    """Return these parts of a schema, and all that they refer to or combine."""
+    by_identity: dict[int, dict[str, Any]] = {}
+    pending = list(parts)
+    while pending:
+        part = pending.pop()
+        if isinstance(part, dict) and id(part) not in by_identity:
+            by_identity[id(part)] = part
+            pending += [*part.get("allOf", ()), *part.get("anyOf", ()), *part.get("oneOf", ())]
+            if isinstance(reference := part.get("$ref"), str):
+                pending.append(pointed_at(root, reference))
+    return list(by_identity.values())
 
 
 class _Reader:

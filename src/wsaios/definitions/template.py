@@ -76,9 +76,7 @@ class Template(msgspec.Struct, frozen=True):
         parts = [self.literals[0]]
         length = 0
         for column, literal in zip(self.columns, self.literals[1:], strict=True):
-            value = value_of(column, values)
-            if not isinstance(value, str):
-                value = "" if value is None else msgspec.json.encode(value).decode()
+            value = inserted_text(value_of(column, values))
             length += len(value)
             if length > MAX_PROMPT_CHARS:
                 raise InvalidInput("prompt", f"filled in, it has more than {MAX_PROMPT_CHARS:,} characters")
@@ -90,6 +88,13 @@ class Template(msgspec.Struct, frozen=True):
 def template_of(text: str) -> Template:
     """Parse a template that has been validated. Recent ones are cached."""
     return Template.parse(text, "prompt")
+
+
+def inserted_text(value: object) -> str:
+    """Return a value as a template inserts it."""
+    if isinstance(value, str):
+        return value
+    return "" if value is None else msgspec.json.encode(value).decode()
 
 
 def is_blank(value: object) -> bool:

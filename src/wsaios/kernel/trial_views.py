@@ -116,6 +116,7 @@ class Projection(msgspec.Struct, frozen=True):
 
     `cost` is None without a price. `cost_usd` is the part of it that is known to be in US dollars. The input
     tokens were multiplied by `length_ratio`, the mean length of all prompts divided by that of the measured ones.
+    With the option ``split``, the rows are sent as `parts`, and `measured_rows` counts parts.
     """
 
     rows: int
@@ -124,6 +125,7 @@ class Projection(msgspec.Struct, frozen=True):
     measured_rows: int
     cost_usd: float = 0.0
     length_ratio: float = 1.0
+    parts: int | None = None
 
 
 class BatchSummary(msgspec.Struct, frozen=True):

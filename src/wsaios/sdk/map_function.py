@@ -60,6 +60,7 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
             an earlier call again. `attach` names one or more columns that hold images or PDFs, as paths, URLs or bytes.
             In a folder of documents, `attach_scans` sends photos, and PDFs with unreadable pages, as files.
             `ocr` recognises their text instead, on this machine.
+            `split` sends a value with more characters than this in parts, and joins their answers.
             `reread` asks again about the files that keep an earlier text because it has an answer.
             `hold`, `on_stop`, `reuse` and `store_columns` work as in `submit_many`. `into` names the column for the
             results, and is the prefix of the other new columns. They replace columns with the same names.

@@ -263,3 +263,15 @@ def test_compare_refuses_right_answers_for_other_rows_beside_folds(provider):
     with pytest.raises(InvalidInput, match="give only one of them"):
         wsaios.compare([{"text": "e8", "right": "east"}], expect="right", **options)
     assert not provider.requests
+
+
+def test_the_rows_to_pay_for_include_the_folds(command, provider):
+    command(*f"{RUN} --model chat".split())
+    provider.requests.clear()
+    said = command(*f"{RUN} --model chat --system Other".split())
+    assert f"paying for {len(provider.requests)} rows, 11 of them in the folds" in said
+    Path("in.csv").write_text(Path("in.csv").read_text() + "e9,\n")
+    provider.requests.clear()
+    said = command(*f"{RUN} --model chat --system Other".split())
+    assert len(provider.requests) == 1
+    assert "paying for 1 row\n" in said

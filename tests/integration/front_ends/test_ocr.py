@@ -13,7 +13,7 @@ import pytest
 from pypdf import PdfWriter
 
 import wsaios
-from tests.doubles.documents import drawn_pdf, typed
+from tests.doubles.documents import SCAN, drawn_pdf, typed
 from tests.integration.front_ends.folders import ASK, read, write
 from tests.integration.front_ends.ocr_library import BLANK, grey, recognised, swap_ocr_library
 from tests.integration.front_ends.ways import CONFIG
@@ -244,3 +244,31 @@ def test_a_service_refuses_the_option_even_if_no_file_is_a_scan(command, server,
     refused = server.http.post("/batches/upload", files={"file": ("in.csv", "prompt\none\n")}, data=form)
     assert refused.is_client_error
     assert "ocr" in refused.text
+
+
+def test_the_scripts_that_are_not_read_are_named_before_any_call(command):
+    assert "OCR leaves out Cyrillic, Korean, Hebrew" in command(*RUN, "--ocr", "--dry-run", "--quiet")
+
+
+def test_a_recognised_text_is_sent_in_parts(provider):
+    write({"in/a.pdf": grey(*range(10, 130, 10), kind="PDF")})
+    (row,) = ask(split=100, limit=1)
+    assert (row["result"], row["prompt_warning"]) == (row["text"].upper(), "ocr")
+    assert len(provider.prompts) == 2
+
+
+@pytest.mark.parametrize("words", [RUN, FLOW])
+def test_a_page_that_only_now_counts_as_a_scan_keeps_its_answer_until_reread(command, provider, monkeypatch, words):
+    write({"in/b.pdf": drawn_pdf(SCAN + typed("Filed and sealed. " * 14, y=3, size=2))})
+    with monkeypatch.context() as earlier:
+        earlier.setattr("wsaios.tables.documents.pdf.text.is_scanned", lambda *_, **__: False)
+        earlier.setattr("wsaios.tables.files.reader_pool.has_all_libraries", lambda: False)
+        for module in ("tables.files.texts", "batches.plan.planner"):
+            earlier.setattr(f"wsaios.{module}.readers_version", lambda: "earlier")
+        command(*words, "--ocr")
+    provider.reset()
+    write({"in/d.txt": "added"})
+    assert "--reread" in command(*words, "--ocr")
+    assert provider.prompts == ["added"]
+    command(*words, "--ocr", "--reread")
+    assert len(provider.prompts) == 2

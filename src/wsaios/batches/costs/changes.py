@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from wsaios.batches.plan.identity import SCHEMA_FIELDS, SHARED_KEY
-from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.plan.planner import SPLIT_CHARS, BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.trial.trial import SAMPLE
 from wsaios.inference.serving.identity import changes, chooses_other_models, has_moved
@@ -41,6 +41,7 @@ _LABELS: Final = {
     "attach": option("attach"),
     "attach_scans": option("attach_scans"),
     "ocr": option("ocr"),
+    SPLIT_CHARS: option("split"),
     "attachments": "the attached files",
     "system": option("system"),
     "params": option("params"),
@@ -83,19 +84,21 @@ def describe_change(plan: BatchPlan, earlier: BatchView) -> str | None:
     return f"changed since {earlier.id}: " + joined(", ", labels) if labels else None
 
 
-def describe_cost(plan: BatchPlan, reused: int, asked: int) -> str:
-    """Say how many rows have an answer from the plan's first handler, and how many are sent to it."""
+def describe_cost(plan: BatchPlan, reused: int, asked: int, fold_rows: int = 0) -> str:
+    """Say how many rows have an answer from the plan's first handler, and how many are sent to it or to folds."""
     request = plan.request
     if request.model is None:
         return f"reusing {amount(reused, 'row')}, running {amount(asked, 'row')}"
     if request.cheap_model is not None and plan.reuses:
         # Which of the cheap model's earlier answers are kept is decided only during the run.
         return f"reusing at least {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
-    cost = f"reusing {amount(reused, 'row')}, paying for {amount(asked, 'row')}"
+    asked += fold_rows
+    paid = amount(asked, request.unit) + (f", {fold_rows:,} of them in the folds" if fold_rows else "")
+    cost = f"reusing {amount(reused, request.unit)}, paying for {paid}"
     if request.fresh and request.cache:
         return f"{cost}, unless the cache has their answers; to ask again, leave out " + option("cache", value=True)
     if asked and not request.fresh and _uses_cache(plan):
-        cost = f"reusing {amount(reused, 'row')}, paying for at most {amount(asked, 'row')}"
+        cost = f"reusing {amount(reused, request.unit)}, paying for at most {paid}"
     if plan.reuses and any(name.startswith(MODEL) for name in request.then):
         return f"{cost} of {request.model}; later models are paid only for requests that have no answer"
     return cost

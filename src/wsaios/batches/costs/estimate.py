@@ -159,6 +159,8 @@ def _estimate_plans(
     together = estimate(chain(_calls(plan, progress), fold_calls), model, reused[0], cheap)
     rows = together.rows - len(fold_calls)
     pages = plan.table.unrecognised_pages(plan.numbers) if isinstance(plan.table, DocumentTable) else 0
+    if plan.split is not None:
+        return replace(together, rows=len(set(plan.sent_numbers())), parts=rows, unrecognised_pages=pages)
     return replace(
         together, rows=rows, first=together.first[:rows], fold_rows=len(fold_calls), unrecognised_pages=pages
     )

@@ -12,7 +12,8 @@ from wsaios.batches.costs.changes import ROW_CONTENT, differences
 from wsaios.batches.costs.repricing import at_current_price
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
-from wsaios.batches.trial.trial import INPUT_ROWS, LENGTHS, SAMPLE, Trial
+from wsaios.batches.rows.stored_parts import split_in
+from wsaios.batches.trial.trial import INPUT_PARTS, INPUT_ROWS, LENGTHS, SAMPLE, Trial
 from wsaios.kernel.ids import decode
 from wsaios.kernel.prices import PriceList
 from wsaios.kernel.task import MODEL, Batch
@@ -72,14 +73,22 @@ async def project_stored(
     if not rows or not (spent.tokens or spent.nanocost):
         return None
     spent = priced(spent)
-    factor = input_rows / rows
+    parts = _input_parts(batch, input_rows)
+    factor = (parts or input_rows) / rows
     ratio = input_length * rows / length
     if LENGTHS not in batch.meta or abs(ratio - 1) < _SAME_LENGTH:
         ratio = 1.0
     growth = 1 + (ratio - 1) * _input_share(spent, price)
     cost, usd = (round(billionths * factor * growth) / BILLION for billionths in (spent.nanocost, spent.nanodollars))
     tokens = round((spent.tokens + (ratio - 1) * spent.input_tokens) * factor)
-    return Projection(input_rows, None if spent.unpriced else cost, tokens, rows, usd, round(ratio, 2))
+    return Projection(input_rows, None if spent.unpriced else cost, tokens, rows, usd, round(ratio, 2), parts)
+
+
+def _input_parts(batch: BatchView, input_rows: int) -> int | None:
+    """Return the parts of the whole input, or None without `split`. With unread scans, the sample gives an estimate."""
+    if (split := split_in(batch.meta)) is None:
+        return None
+    return int(batch.meta.get(INPUT_PARTS) or round(input_rows * batch.rows / split.rows))
 
 
 def _lengths(batch: BatchView, default: float) -> tuple[float, float]:

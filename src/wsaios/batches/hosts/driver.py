@@ -3,7 +3,7 @@
 import asyncio
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from functools import partial
 from typing import Any, Final, Literal, Protocol
@@ -17,11 +17,13 @@ from wsaios.batches.costs.reusable_rows import answered_rows_on
 from wsaios.batches.hosts.cascade_progress import CascadeProgress
 from wsaios.batches.hosts.provider_progress import ProviderProgress
 from wsaios.batches.hosts.rate_limit_warning import RateLimitWarning
+from wsaios.batches.plan.folds import FoldPlan
 from wsaios.batches.plan.planner import EARLIER_TEXTS, FOLD_OF, BatchPlan
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.stored_texts import store_texts
 from wsaios.batches.plan.supplied import Supplied
 from wsaios.batches.results.error_counts import one_line
+from wsaios.batches.results.tally import describe_rows
 from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, operator_caps, pauses
 from wsaios.kernel.batch_progress import BatchProgress, FoundBatch
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, UnknownHandler, WrongVersion
@@ -55,7 +57,7 @@ from wsaios.scheduler.api.requests import (
 from wsaios.scheduler.core.dispatch.caps import UNCOUNTED
 from wsaios.tables.files.documents import DocumentTable
 
-Phase = Literal["accept", "run", "write"]
+Phase = Literal["accept", "run", "accept_parts", "run_parts", "write"]
 Rows = Callable[[], Iterator[Mapping[str, object]]]
 """Yields the rows to submit, anew for each attempt."""
 TICK_S: Final = 0.1
@@ -236,10 +238,16 @@ class BatchDriver:
         alike = (view.meta for view in recent if is_same_command(plan, view.meta))
         return str(next(alike, {}).get("key", plan.key))
 
-    async def announce(self, stored: FoundBatch | None, earlier: BatchView | None, ledger: str | None = None) -> None:
+    async def announce(
+        self,
+        stored: FoundBatch | None,
+        earlier: BatchView | None,
+        ledger: str | None = None,
+        folds: Sequence[FoldPlan] = (),
+    ) -> None:
         """Say how the plan differs from the `earlier` batch that was run in its place, and what it will pay for.
 
-        Suggested commands name the `ledger`.
+        Suggested commands name the `ledger`. The rows of the `folds` are paid for too.
         """
         plan = self._plan
         ended = {} if stored is None else stored.batch.ended
@@ -254,12 +262,16 @@ class BatchDriver:
         reused = ended.get(State.SUCCEEDED, 0)
         failed = 0 if plan.request.retry_failed else ended.get(State.FAILED, 0) + ended.get(State.LOST, 0)
         failed = max(failed, len(plan.table.findings.failed_rows))  # rows that cannot be read make no call
-        if plan.reuses and reused + failed < plan.checked.rows:
-            try:
+        tasks = await asyncio.to_thread(plan.count_tasks)
+        fold_rows = 0
+        try:
+            if plan.reuses and reused + failed < tasks:
                 reused = max(reused, len(await self._answered()))
-            except WrongVersion:  # the scheduler is of an earlier release, and cannot count them
-                return
-        self._listener.note(describe_cost(plan, reused, max(0, plan.checked.rows - reused - failed)))
+            for fold in folds:
+                fold_rows += len(fold.examples) - len(await answered_rows_on(fold.plan, self._host.ask))
+        except WrongVersion:  # the scheduler is of an earlier release, and cannot count them
+            return
+        self._listener.note(describe_cost(plan, reused, max(0, tasks - reused - failed), fold_rows))
 
     async def _name_batches_at_provider(self, earlier: BatchView, ledger: str | None) -> None:
         """Say how to cancel the `earlier` batch and its folds, if the provider still works on them."""
@@ -287,7 +299,7 @@ class BatchDriver:
             self.batch = accepted = await self._submit()
         elif plan.request.retry_failed:
             replayed = await self._host.ask(ActOn("replay", Scope("batch", stored.batch.id), ""))
-            self._listener.note(f"running {amount(int(replayed), 'failed row')} again")
+            self._listener.note(f"running {amount(int(replayed), 'failed ' + plan.request.unit)} again")
         elif stored.has_work:
             self._listener.note(f"resuming {encode(stored.batch.id, 'batch')}")
         options = None if accepted else self._changeable()
@@ -304,6 +316,7 @@ class BatchDriver:
                 self._host.ask,
                 with_unsent=not self._host.may_be_service,
                 with_digests=stored is None or stored.has_work or EARLIER_TEXTS not in self.batch.meta,
+                has_parts=plan.split is not None,
             )
         self.before = 0 if accepted else sum(self.batch.ended.values())
         return self.batch
@@ -357,7 +370,11 @@ class BatchDriver:
         listener = self._listener
         await host.release(batch, listener)
         finished = asyncio.ensure_future(host.wait(batch))
-        listener.phase("run", batch.rows)
+        if self._plan.split is None:
+            listener.phase("run", batch.rows)
+        else:
+            listener.note(f"running {describe_rows(self._plan.checked.rows, batch.rows)}")
+            listener.phase("run_parts", batch.rows)
         try:
             await self._poll(batch, finished)
             if self.stopped is None:
@@ -369,7 +386,10 @@ class BatchDriver:
     async def _submit(self) -> Batch:
         plan = self._plan
         checked = await self._host.checked(plan, self._listener, self._handler_wait_s)
-        self._listener.phase("accept", plan.checked.rows)
+        if plan.split is None:
+            self._listener.phase("accept", plan.checked.rows)
+        else:
+            self._listener.phase("accept_parts", await asyncio.to_thread(plan.count_tasks))
         rows = partial(self._counted, checked)
         options = {"then": plan.request.stored_stages, **checked.definition(), **self._changeable()}
         options |= {"reuse": True} if plan.reuses or plan.reuses_after_function else {}

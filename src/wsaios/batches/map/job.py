@@ -23,9 +23,17 @@ from wsaios.batches.plan.supplied import InputRows, Supplied
 from wsaios.batches.progress.displays import SilentProgress, progress_for, reading_progress
 from wsaios.batches.progress.notebook import NotebookProgress, notebook_progress
 from wsaios.batches.results.error_counts import one_line
+from wsaios.batches.results.joined_parts import CONFLICTS
 from wsaios.batches.results.kept_columns import typed_rows
 from wsaios.batches.results.omitted_fields import omitted_field_lines
-from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_lines, warning_lines
+from wsaios.batches.results.tally import (
+    conflict_lines,
+    describe_rows,
+    label_lines,
+    too_long_lines,
+    truncated_lines,
+    warning_lines,
+)
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE, source_lines
 from wsaios.batches.trial.report import WRONG_FIELDS, example_lines, trial_lines
 from wsaios.definitions.batch_definitions import no_effect
@@ -159,7 +167,7 @@ class MapJob:
         if into in names and (is_repeated or into == "result"):
             results = (row.get(into) for row in self._frame.records([into]))
             keys = {key for result in results if isinstance(result, dict) for key in result}
-            earlier = {f"{into}_{key}" for key in (*keys, "correct", WRONG_FIELDS, NOT_IN_SOURCE)}
+            earlier = {f"{into}_{key}" for key in (*keys, "correct", WRONG_FIELDS, NOT_IN_SOURCE, CONFLICTS)}
             if self.plan.request.labels is not None:  # otherwise a column such as gross_margin is the user's own
                 earlier.add(f"{into}_margin")
             if into == "result":
@@ -173,7 +181,7 @@ class MapJob:
         driver.spent_elsewhere = await self._folds.spent_earlier(host)
         async with alone():
             stored = await driver.find()
-            await driver.announce(stored, await self._previous(host), self.call.run.ledger)
+            await driver.announce(stored, await self._previous(host), self.call.run.ledger, self._folds.folds)
             batch = await driver.start(stored)
         if self._is_path and self.plan.table.earlier_count:
             self._frame = DictRows(typed_rows(self.plan.table, self.plan.checked.rows))
@@ -223,7 +231,7 @@ class MapJob:
         self._show_grades()
         for line in source_lines(self._results.not_in_source):
             self.listener.note(line)
-        warnings = warning_lines(self._results.tally.warnings, self.plan.request.model)
+        warnings = warning_lines(self._results.tally.warnings, self.plan.request.model, self.plan.request.split_advice)
         for line in (*warnings, *rare_label_warnings(driver.cascade.view)):
             self.warn(line)
         for line in omitted_field_lines(self._results.tally.omitted_fields):
@@ -247,15 +255,17 @@ class MapJob:
     def _summary(self, driver: BatchDriver, name: str, succeeded: int) -> Iterator[str]:
         rows = self.plan.checked.rows
         results = self._results
-        yield f"{name}: {amount(rows, 'row')}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
+        parts = None if self.plan.split is None or driver.batch is None else driver.batch.rows
+        yield f"{name}: {describe_rows(rows, parts)}, {succeeded:,} succeeded, {rows - succeeded:,} failed"
         yield from label_lines(results.tally.labels)
+        yield from conflict_lines(results.tally.conflicts)
         if driver.spent.tokens or driver.spent.nanocost:
-            yield describe_usage(driver.spent.view(), rows, driver.before)
+            yield describe_usage(driver.spent.view(), parts or rows, driver.before)
         if driver.cascade.view is not None:
             yield from describe_cascade(driver.cascade.view, rows)
         if reused := driver.batch and driver.batch.meta.get(REUSED):
             again = how_to_ask_again(self.plan.request)
-            yield f"reused: {amount(reused, 'row')} from earlier batches, at no cost ({again})"
+            yield f"reused: {amount(reused, self.plan.request.unit)} from earlier batches, at no cost ({again})"
         yield from truncated_lines(len(results.truncated))
         if results.rejected:
             first = one_line(results.errors[min(results.rejected)] or "")
@@ -264,8 +274,8 @@ class MapJob:
         if succeeded < rows:
             errors = (error for at, error in enumerate(results.errors) if error and at not in results.rejected)
             yield f"first error: {one_line(next(errors))}"
-        yield from too_long_lines(results.tally.too_long)
+        yield from too_long_lines(results.tally.too_long, self.plan.request.split_advice)
         if rows - succeeded > len(self.plan.table.findings.failed_rows) + results.tally.too_long:
             yield "to run the failed rows again, add retry_failed=True"
-        if driver.before >= rows and not self._folds.ran:
+        if driver.before >= (parts or rows) and not self._folds.ran:
             yield describe_no_work(self.plan.request, at_provider=bool(driver.provider.batches))

@@ -45,6 +45,7 @@ class MapOptions(TypedDict, total=False):
     attach: Sequence[str] | None
     attach_scans: bool | None
     ocr: bool | None
+    split: int | None
     reread: bool | None
     mapping: Mapping[str, str | int] | Sequence[str] | None
     id_column: str | int | None

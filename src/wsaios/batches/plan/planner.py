@@ -34,6 +34,7 @@ from wsaios.batches.plan.on_workers import (
     with_own_actors,
 )
 from wsaios.batches.plan.openai_file import refuse_options, refuse_other_output, request_lines
+from wsaios.batches.plan.parts import check_parts, with_splitter
 from wsaios.batches.plan.prompts import prompts_of
 from wsaios.batches.plan.request import BatchRequest, check_combination
 from wsaios.batches.plan.results import note_fields, plan_layout
@@ -49,6 +50,8 @@ from wsaios.batches.results.tally import Tally
 from wsaios.batches.results.verbatim import VerbatimCheck
 from wsaios.batches.rows.prompts import Prompts, RequestLines, sent_columns
 from wsaios.batches.rows.reader import CheckedInput, RowSelection, check, entries, text_column, wanted_columns
+from wsaios.batches.rows.splitter import Splitter
+from wsaios.batches.rows.stored_parts import PART_ID, SPLIT, StoredSplit
 from wsaios.batches.rows.stored_rows import definition_options, stored_rows
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.batches.trial.report import EXAMPLES, TrialResults, input_text
@@ -78,6 +81,7 @@ from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.formats.mapping import ColumnMapping, row_id
+from wsaios.tables.formats.rows import Row
 from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.output.nested import Part
 from wsaios.tables.progress import ReadingPhase, ReadingProgress
@@ -93,6 +97,8 @@ EARLIER_TEXTS: Final = "earlier_texts"
 """Where it has the number of rows with an earlier text. Releases up to 0.7.0 did not record that."""
 FOLD_OF: Final = "fold_of"
 """Where it has `BatchPlan.fold_of`."""
+SPLIT_CHARS: Final = "split_chars"
+"""Where it has the option `split`."""
 LOCAL_DATES: Final = "local_dates"
 """The topic under which a table's findings have its East Asian dates."""
 
@@ -116,6 +122,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         verbatim: the fields whose values must occur in the row's text.
         keys_with: returns `key` and `shared_key` as they would be with some other fingerprints.
         fold_of: for the batch of a fold, the `key` of its run.
+        splitter, split: what cuts the rows into parts, and what the batch records of that; None without `split`.
     """
 
     request: BatchRequest
@@ -137,6 +144,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
     verbatim: tuple[Part, ...] = ()
     keys_with: Callable[[Mapping[str, object]], tuple[str, str | None]] | None = None
     fold_of: str | None = None
+    splitter: Splitter | None = None
+    split: StoredSplit | None = None
 
     @property
     def numbers(self) -> Sequence[int]:
@@ -247,7 +256,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
             trial=self._trial_results(),
             verbatim=verbatim,
             answer_class=answer_class,
-            warnings=warnings,
+            warnings=warnings if self.split is None else None,
+            split=self.split,
         )
 
     def _trial_results(self) -> TrialResults | None:
@@ -289,6 +299,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
             **({FIELDS: list(self.layout.fields)} if self.layout.fields else {}),
             **({RESULT_TYPE: msgspec.to_builtins(self.layout.answer)} if self._type_is_in_settings else {}),
             **({"attach": list(request.attach)} if request.attach else {}),
+            **({} if self.split is None else {SPLIT_CHARS: request.split, SPLIT: msgspec.to_builtins(self.split)}),
             **({"attach_scans": True} if request.attach_scans else {}),
             **({PROMPT_START: request.prompt[: 2 * PROMPT_START_LENGTH]} if request.attach and request.prompt else {}),
             **({METHOD: method} if (method := self._method()) else {}),
@@ -311,13 +322,31 @@ class BatchPlan(msgspec.Struct, frozen=True):
             method |= {"system": model.config.system, "params": without_credentials(model.config.params)}
         return {name: value for name, value in method.items() if value}
 
+    def _submitted(self) -> tuple[Iterator[Row], RowSelection]:
+        """Return the rows of the batch, which are parts with the option `split`, and how they become tasks."""
+        if self.splitter is None:
+            return self.table.rows(), self.intake
+        return self.splitter.parts(self.table.rows()), self.splitter.part_selection
+
+    def count_tasks(self) -> int:
+        """Return the number of rows or parts to submit. Parts are counted anew, since a row may get an earlier text."""
+        if self.splitter is None:
+            return self.checked.rows
+        return sum(1 for _ in self.splitter.parts(self.table.rows()))
+
+    def sent_numbers(self) -> list[int]:
+        """Return the input's row number for each of the `arguments`. The parts of a row share its number."""
+        if self.splitter is None:
+            return [number for number in self.numbers if number not in self.table.findings.failed_rows]
+        return [entry.number for entry in entries(*self._submitted()) if not entry.failure]
+
     def arguments(self) -> Iterator[Mapping[str, object]]:
         """Yield the arguments of every row that makes a call, in order.
 
         Raises:
             InputError: the file has changed since it was validated.
         """
-        for entry in entries(self.table.rows(), self.intake):
+        for entry in entries(*self._submitted()):
             if not entry.failure:
                 yield entry.arguments
         self.table.verify(self.checked.digest)
@@ -328,6 +357,8 @@ class BatchPlan(msgspec.Struct, frozen=True):
         others = request.identity(BatchOptions) | request.given(["examples"])
         if self.table.findings.failed_rows or not (self.file.can_reopen or self.openai_format):
             others["store_columns"] = True
+        if self.split is not None:
+            others["id_column"] = PART_ID
         plain = self.openai_format or (request.model is None and not self.intake.then_prompts)
         return {} if plain and not others else definition_options(self.intake, request.then) | others
 
@@ -340,7 +371,7 @@ class BatchPlan(msgspec.Struct, frozen=True):
         if not self.definition():
             yield from self.arguments()
             return
-        yield from stored_rows(self.table.rows(), self.intake)
+        yield from stored_rows(*self._submitted())
         self.table.verify(self.checked.digest)
 
     def blobs(self) -> Iterator[Blob]:
@@ -401,9 +432,7 @@ def prepare(
         if given.registry is None
         else _on_handlers(request, given.registry, lines)
     )
-    handlers = registry.handlers
     models = registry.models
-    specs = tuple(registry.specs.values())
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     wanted = wanted_columns(columns, request.id_column, required, accepted, prompts, then_prompts.values())
     request, wanted = _with_own_ids(request, file, wanted)
@@ -440,16 +469,20 @@ def prepare(
             attachments,
             None if request.model is None else models.config.payloads.model_bytes,
         )
+        intake, splitter = with_splitter(request, intake, models, schema)
         verbatim = plan_verbatim(request, intake, schema)
         _load(request, table, progress, given)
         trial = (
-            plan_trial(request, file, table, intake, schema, on_note, given.sample, progress=progress)
+            plan_trial(
+                request, file, table, intake, schema, on_note, given.sample, progress=progress, splitter=splitter
+            )
             if file.size_bytes
             else None
         )
         recognise_scans(table, intake, given)
         rows = check(lambda: table.reported_rows(progress), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
+        split = None if splitter is None else check_parts(splitter, table, rows, schema)
     finally:
         for note in table.notes:
             on_note(note)
@@ -458,7 +491,7 @@ def prepare(
         if request.keep_columns or table.always_kept
         else None
     )
-    layout = plan_layout(request, schema, kept, trial)
+    layout = plan_layout(request, schema, kept, trial, split)
     if paths is not None:
         paths.check_format(checked.rows, layout)
     of_rows = {"reading": table.reading(), "returned": paths is None or None, SAMPLE: table.only}
@@ -466,7 +499,7 @@ def prepare(
     described = described_revisions(registry, given.revisions) if given.registry is None else None
     keys_with = partial(keys_of, request, columns, checked, fingerprints, described)
     key, shared_key = keys_with({})
-    revisions = revisions_of(handlers) | schema_order(prompts, models) | dict(given.revisions)
+    revisions = revisions_of(registry.handlers) | schema_order(prompts, models) | dict(given.revisions)
     return BatchPlan(
         request,
         file,
@@ -475,7 +508,7 @@ def prepare(
         checked,
         paths,
         registry,
-        specs,
+        tuple(registry.specs.values()),
         key,
         folder,
         revisions,
@@ -486,6 +519,8 @@ def prepare(
         shared_key,
         verbatim,
         keys_with,
+        splitter=splitter,
+        split=split,
     )
 
 

@@ -34,7 +34,7 @@ from wsaios.definitions.cascade_options import cascade_fields
 from wsaios.definitions.examples import check_examples, encode_examples, labels_for_examples
 from wsaios.definitions.labels import split_labels
 from wsaios.definitions.limits import MAX_TASKS
-from wsaios.definitions.template import Template
+from wsaios.definitions.template import MAX_PROMPT_CHARS, Template
 from wsaios.inference.backend import KeyFunction
 from wsaios.kernel.batch_definition import OUTAGE_TIMEOUT_S
 from wsaios.kernel.cascade import AGREEMENT, CONFIDENCE
@@ -51,6 +51,9 @@ from wsaios.tables.source import Source
 
 _MAX_RATE: Final = 1e10
 _MAX_FOLDS: Final = 20
+_CONFLICTS_WITH_SPLIT: Final = ("handler", "then", "attach_scans", "attach", "cheap_model", "examples")
+_MIN_PART_CHARS: Final = 100
+"""A smaller number is probably meant as a number of parts, and would pay for a call every few words."""
 
 
 def _model(field: str, value: object) -> str:
@@ -82,6 +85,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     attach: Annotated[tuple[str, ...], Rule(_names, identity=True, own_key=True)] = ()
     attach_scans: Annotated[bool, Rule(identity=True)] = False
     ocr: Annotated[bool, Rule(identity=True)] = False
+    split: Annotated[int | None, Rule(integer(_MIN_PART_CHARS, MAX_PROMPT_CHARS), identity=True)] = None
     mapping: Annotated[dict[str, str], Rule(identity=True, own_key=True)] = msgspec.field(default_factory=dict)
     limit: Annotated[int | None, Rule(integer(1, MAX_ROWS), identity=True, own_key=True)] = None
     lane: Annotated[str | None, Rule(check_name, identity=True)] = None
@@ -138,6 +142,20 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         if self.attach_scans:
             return "attach_scans"
         return "attach" if self.attach else ""
+
+    @property
+    def unit(self) -> str:
+        """What messages call one task of the batch."""
+        return "row" if self.split is None else "part"
+
+    @property
+    def split_advice(self) -> str:
+        """What the option `split` can do about prompts that are too long."""
+        if self.split is not None:
+            return "send smaller parts than with " + option("split", self.split)
+        advice = "send long texts in parts with " + option("split", "CHARS")
+        conflict = next((name for name in _CONFLICTS_WITH_SPLIT if getattr(self, name)), None)
+        return advice if conflict is None else advice + " and without " + option(conflict)
 
     @property
     def grades(self) -> bool:
@@ -312,9 +330,16 @@ def check_combination(request: BatchRequest) -> None:
         raise InvalidInput(option("expect_file"), "cannot be standard input; name a file")
     check_sample(request.sample, request.cheap_model)
     _check_folds(request)
+    _check_split(request)
     check_multi_label(request.given(OPTIONS))
     # What the models' settings rule out is checked once they are known.
     cascade_fields(request.given(OPTIONS), request.stages, lambda _: None)
+
+
+def _check_split(request: BatchRequest) -> None:
+    for name in _CONFLICTS_WITH_SPLIT:
+        if request.split is not None and getattr(request, name):
+            raise InvalidInput(option("split"), "cannot be combined with " + option(name), code="conflict")
 
 
 def _check_folds(request: BatchRequest) -> None:

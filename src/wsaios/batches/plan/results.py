@@ -3,8 +3,10 @@
 from collections.abc import Callable
 
 from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.results.joined_parts import PASSAGES, joined_layout
 from wsaios.batches.results.kept_columns import KeptColumns
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE
+from wsaios.batches.rows.stored_parts import StoredSplit
 from wsaios.batches.trial.report import flags_of
 from wsaios.batches.trial.trial import Trial
 from wsaios.definitions.fields import fields_note, schema_warning
@@ -15,11 +17,15 @@ from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.output.nested import list_to_explode
 
 
-def plan_layout(request: BatchRequest, schema: object, kept: KeptColumns | None, trial: Trial | None) -> ResultLayout:
+def plan_layout(
+    request: BatchRequest, schema: object, kept: KeptColumns | None, trial: Trial | None, split: StoredSplit | None
+) -> ResultLayout:
     """Return the columns of results with this schema. Raises `InvalidInput` if an option does not suit them."""
+    if split is not None and split.gives_passages:
+        schema = PASSAGES
     fields = schema_fields(schema)
     answer = None if schema is None else type_of(schema, from_fields=request.results_have_fields)
-    return ResultLayout.of(
+    layout = ResultLayout.of(
         inputs=() if kept is None else kept.names,
         fields=fields,
         keep_failed=request.keep_failed,
@@ -31,6 +37,7 @@ def plan_layout(request: BatchRequest, schema: object, kept: KeptColumns | None,
         explode=None if request.explode is None else list_to_explode(request.explode, answer, fields),
         fields_only=request.fields_only,
     )
+    return joined_layout(layout, split)
 
 
 def note_fields(request: BatchRequest, models: Models, note: Callable[[str], None], *, quiet: bool) -> None:

@@ -120,15 +120,16 @@ async def store_texts(
     *,
     with_unsent: bool,
     with_digests: bool,
+    has_parts: bool = False,
 ) -> None:
     """Store the parsed texts with a batch whose rows have these `numbers` in the table.
 
     Without `with_unsent`, no text is passed on that the rows do not have. Without `with_digests`, the batch has
-    recorded its files before.
+    recorded its files before. If it `has_parts`, its rows cannot stand for the texts, so those are stored whole.
     """
-    texts = _to_store(table, numbers, with_unsent=with_unsent)
+    texts = _to_store(table, numbers, with_unsent=with_unsent, has_parts=has_parts)
     if with_digests:
-        texts = chain(_given_to_batch(table, numbers, encode(batch, "batch")), texts)
+        texts = chain(_given_to_batch(table, numbers, encode(batch, "batch"), has_parts=has_parts), texts)
     await _send(texts, lambda page: ask(StoreTexts(batch, page)))
 
 
@@ -175,14 +176,16 @@ def _in_input(table: DocumentTable, run: str, input_name: str) -> Iterator[Store
     yield _stored(key_of_input(run, input_name), Document(), 0, "")
 
 
-def _given_to_batch(table: DocumentTable, numbers: Sequence[int], batch: str) -> Iterator[StoredText]:
+def _given_to_batch(
+    table: DocumentTable, numbers: Sequence[int], batch: str, *, has_parts: bool
+) -> Iterator[StoredText]:
     column = _text_column(table)
     for row, number in enumerate(numbers, 1):
         if number - 1 not in table.texts.digests or number in table.findings.failed_rows:
             continue
         document = replace(table.reading_of(number), text=table.document_of(number).text)
         if document != UNKNOWN_TEXT:
-            is_in_row = table.needs_text and _fits_cell(table, document)
+            is_in_row = table.needs_text and not has_parts and _fits_cell(table, document)
             yield _stored(key_in_work(batch, table, number), document, row if is_in_row else 0, column)
 
 
@@ -196,15 +199,18 @@ def _text_column(table: DocumentTable) -> str:
     return next((name for name in table.wanted if folded(name) == TEXT_COLUMN), TEXT_COLUMN)
 
 
-def _to_store(table: DocumentTable, numbers: Sequence[int], *, with_unsent: bool) -> Iterator[StoredText]:
+def _to_store(
+    table: DocumentTable, numbers: Sequence[int], *, with_unsent: bool, has_parts: bool
+) -> Iterator[StoredText]:
     texts = table.texts
     rows = {number - 1: row for row, number in enumerate(numbers, 1) if table.has_own_text(number)}
     column = _text_column(table)
     keys = texts.unstored | {index: key for index, key in texts.copied.items() if index in rows}
     for index, key in keys.items():
         document = texts.get(index)
-        row = rows.get(index, 0) if _fits_cell(table, document) else 0
-        if row or (with_unsent and index in texts.unstored):
+        row = rows.get(index, 0) if not has_parts and _fits_cell(table, document) else 0
+        may_store_whole = with_unsent or (has_parts and index in rows)
+        if row or (may_store_whole and index in texts.unstored):
             texts.mark_stored(index, key, is_in_row=bool(row))
             yield _stored(key, document, row, column)
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.rows.reader import RowSelection, entries, wanted_columns
+from wsaios.batches.rows.splitter import Splitter
 from wsaios.batches.trial.answers_file import AnswersFile, InputIds
 from wsaios.batches.trial.expected import Expected, Note, check_unused, read_expected
 from wsaios.batches.trial.grading import Grader
@@ -39,6 +40,7 @@ def plan_trial(
     numbers: list[int] | None = None,
     *,
     progress: ReadingProgress = UNREPORTED,
+    splitter: Splitter | None = None,
 ) -> Trial | None:
     """Return the trial, and restrict `table` to its sample. `schema` is that of the results. None without a trial.
 
@@ -55,11 +57,13 @@ def plan_trial(
         raise no_effect("expect" if request.expect else "expect_file", reason)
     # The length of an attachment is not known without opening it, nor that of a scan without recognising it.
     has_scans = isinstance(table, DocumentTable) and bool(table.texts.pending)
-    lengths = (
-        ()
-        if request.sample is None or request.attach or has_scans
-        else array("L", _prompt_lengths(request, table, intake, progress))
-    )
+    lengths = array("L")
+    parts = array("L")
+    if request.sample is not None and not (request.attach or has_scans):
+        for of_row in _prompt_lengths(request, table, intake, progress, splitter):
+            lengths.append(sum(of_row))
+            if splitter is not None:
+                parts.append(len(of_row))
     if request.expect_file is not None:
         trial = _with_joined_answers(request.expect_file, request, file, table, intake, schema, note)
     elif request.expect:
@@ -69,7 +73,7 @@ def plan_trial(
     if request.examples is not None and request.grades:
         trial = replace(trial, example_rows=_example_rows(request.examples, table, intake, trial.graded_rows))
     table.only = numbers or draw(trial.rows, request.sample, trial.graded_rows)
-    return replace(trial, numbers=table.only, lengths=lengths)
+    return replace(trial, numbers=table.only, lengths=lengths, parts=parts)
 
 
 def _example_rows(examples: list[Example], table: InputTable, intake: RowSelection, graded: set[int]) -> frozenset[int]:
@@ -161,9 +165,9 @@ def _graded_columns(answers: AnswersFile, request: BatchRequest, fields: list[st
 
 
 def _prompt_lengths(
-    request: BatchRequest, table: InputTable, intake: RowSelection, progress: ReadingProgress
-) -> Iterator[int]:
-    """Yield the estimated input tokens of each row, or nothing if the rows are not sent to a model."""
+    request: BatchRequest, table: InputTable, intake: RowSelection, progress: ReadingProgress, splitter: Splitter | None
+) -> Iterator[list[int]]:
+    """Yield the estimated input tokens of each row's prompts, or nothing if the rows are not sent to a model."""
     if (prompts := intake.prompts) is None:
         return
     schema = prompts.shared.get("schema")
@@ -175,7 +179,12 @@ def _prompt_lengths(
         shared += estimate_text_tokens(examples_instruction(encode_examples(request.examples)))
     for row in islice(table.reported_rows(progress), intake.limit):
         try:
-            text = input_text(row.values, columns) if prompts.template is None else prompts.template.render(row.values)
+            if splitter is not None:
+                texts = splitter.prompts(row)
+            elif prompts.template is not None:
+                texts = [prompts.template.render(row.values)]
+            else:
+                texts = [input_text(row.values, columns)]
         except InvalidInput:  # only a row of the sample has to be valid
-            text = ""
-        yield 1 + shared + estimate_text_tokens(text)
+            texts = [""]
+        yield [1 + shared + estimate_text_tokens(text) for text in texts]

@@ -23,11 +23,14 @@ _PHASE_LABELS: Final = {
     "copy": "copying",
     "accept": "accepting",
     "run": "running",
+    "accept_parts": "accepting",
+    "run_parts": "running",
     "write": "writing",
     "move": "copying",
     "verify": "verifying",
 }
 _READING: Final = frozenset({"read_files", "read_rows"})
+_RUNNING: Final = frozenset({"run", "run_parts"})
 _DELAY_S: Final = 1.0
 _TOKEN_UNITS: Final = ((10**9, "B"), (10**6, "M"), (10**3, "k"))
 _WIDE: Final = 72
@@ -83,7 +86,7 @@ class PhaseDelay:
     def start(self, phase: str, now_s: float) -> None:
         """Begin a phase."""
         if not _READING.issuperset((self._phase, phase)):
-            self._until_s = now_s if phase == "run" else now_s + _DELAY_S
+            self._until_s = now_s if phase in _RUNNING else now_s + _DELAY_S
         self._phase = phase
 
     def hides(self, now_s: float) -> bool:
@@ -104,12 +107,12 @@ class LineProgress:
         """Reset the counters."""
         now_s = self._now_s()
         if not _READING.issuperset((self._phase, phase)):
-            self._due_s = now_s + (_EVERY_S if phase == "run" else _DELAY_S)
+            self._due_s = now_s + (_EVERY_S if phase in _RUNNING else _DELAY_S)
         self._phase = phase
         self._total = total
         self._usage = ""
         self._estimator = RateEstimator(total)
-        self._tenth = 1 if phase == "run" else _NEVER
+        self._tenth = 1 if phase in _RUNNING else _NEVER
         self._last_printed = (-1, -1)
 
     def advance(self, done: int, failed: int = 0) -> None:
@@ -119,7 +122,7 @@ class LineProgress:
         tenths = 10 * done // self._total if self._total else 10
         if (done, failed) == self._last_printed or (tenths < self._tenth and now_s < self._due_s):
             return
-        if self._phase == "run":
+        if self._phase in _RUNNING:
             self._tenth = tenths + 1
         self._due_s = now_s + _EVERY_S
         self._last_printed = (done, failed)
@@ -176,7 +179,7 @@ class BarProgress:
         self._estimator = RateEstimator(total)
         self._drawn = 0
         self._delay.start(phase, self._now_s())
-        if phase == "run":
+        if phase in _RUNNING:
             self._draw(0, "")
 
     def advance(self, done: int, failed: int = 0) -> None:
@@ -288,8 +291,9 @@ def progress_counts(phase: str, done: int, total: int, failed: int, estimator: R
         return f"{done:,}/{total:,} pages{left}"
     if phase == "copy":
         return f"{done / _MIB:,.0f}/{total / _MIB:,.0f} MiB, {estimator.rate / _MIB:,.0f} MiB/s{left}"
-    failures = f"{failed:,} failed, " if phase == "run" else ""
-    return f"{done:,}/{total:,} rows, {failures}{speed(estimator.rate)} rows/s{left}"
+    failures = f"{failed:,} failed, " if phase in _RUNNING else ""
+    unit = "parts" if phase in {"accept_parts", "run_parts"} else "rows"
+    return f"{done:,}/{total:,} {unit}, {failures}{speed(estimator.rate)} {unit}/s{left}"
 
 
 def _usage_text(usage: Usage) -> str:

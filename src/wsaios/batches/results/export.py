@@ -11,8 +11,10 @@ from typing import IO, Any, Final, Self
 import msgspec
 
 from wsaios.batches.results.files import in_thread
+from wsaios.batches.results.joined_parts import joined_layout
 from wsaios.batches.results.reader import Ask, ResultReader, ResultRow
 from wsaios.batches.results.row_ids import OriginalInput
+from wsaios.batches.rows.stored_parts import split_in
 from wsaios.definitions.json_schema import schema_fields
 from wsaios.definitions.schema_types import type_of
 from wsaios.kernel.errors import WrongVersion
@@ -99,16 +101,22 @@ class BatchExport:
             if last is not None and last.model is not None and last.model.schema is not None:
                 fields = schema_fields(last.model.schema)
                 answer = type_of(last.model.schema)
+        reader = await ResultReader.of_batch(ask, batch, has_inputs=original is not None)
         id_column = batch.meta.get(ID_COLUMN, None if original is None else original.id_column)
+        if reader.split is not None:
+            id_column = batch.meta.get("id")
+        elif split_in(batch.meta) is not None:
+            original = None  # the parts are not joined, so they do not match the file's rows
         inputs: Sequence[str] = ()
         if keep_columns:
-            inputs = await (_input_names(ask, batch) if original is None else asyncio.to_thread(original.columns))
+            inputs = await (
+                _input_names(ask, batch, id_column) if original is None else asyncio.to_thread(original.columns)
+            )
         own: tuple[str, ...] = _READABLE_COLUMNS if readable else _COLUMNS
         if id_column is not None and not readable:
             own = (_INPUT_ID, *own)
         elif id_column is not None and id_column not in inputs:
             own = (free_name(id_column, (*own, *inputs, "error", "model"), INPUT_PREFIX), *own)
-        reader = await ResultReader.of_batch(ask, batch, has_inputs=original is not None)
         names = free_names(inputs, own, INPUT_PREFIX)
         layout = ResultLayout.of(
             own,
@@ -123,9 +131,10 @@ class BatchExport:
             explode=None if explode is None else list_to_explode(explode, answer, fields or ()),
             fields_only=fields_only,
         )
+        layout = joined_layout(layout, reader.split)
         if readable:
             layout = msgspec.structs.replace(layout, leading=(*own[: own.index("row")], *layout.inputs))
-        return cls(reader, batch.rows, layout, names, original)
+        return cls(reader, (reader.split or batch).rows, layout, names, original)
 
     async def lines(self) -> AsyncIterator[bytes]:
         """Yield the rows as JSON Lines, a page at a time.
@@ -203,11 +212,11 @@ class BatchExport:
         return line
 
 
-async def _input_names(ask: Ask, batch: BatchView) -> list[str]:
+async def _input_names(ask: Ask, batch: BatchView, id_column: str | None) -> list[str]:
     """Return the names of all rows' inputs, in order of first appearance."""
     names: dict[str, None] = {}
-    async for page in ResultReader(ask, decode(batch.id, "batch")).pages(inputs=True):
+    async for page in ResultReader(ask, decode(batch.id, "batch"), split=split_in(batch.meta)).pages(inputs=True):
         for row in page:
             names.update(dict.fromkeys(row.inputs))
     # Like a results file, the export has an id column named `id` only once.
-    return [name for name in names if not name == batch.meta.get(ID_COLUMN) == "id"]
+    return [name for name in names if not name == id_column == "id"]

@@ -11,8 +11,10 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.batches.results.answer_class import AnswerClass
+from wsaios.batches.results.joined_parts import CONFLICTS, JoinedRow, joined_pages
 from wsaios.batches.results.tally import Tally
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE, VerbatimCheck
+from wsaios.batches.rows.stored_parts import StoredSplit, split_in, whole_rows
 from wsaios.batches.trial.report import WRONG_FIELDS, TrialResults
 from wsaios.batches.trial.trial import sample_in, trial_in
 from wsaios.definitions.labels import labels_in
@@ -85,6 +87,7 @@ class ResultReader:
         answer_class: Completes or rejects each result before it is graded. A rejected row counts as wrong.
         warnings: By row number, which prompts were blank or incomplete. If None, the ledger is asked for that
             and for the rows' ids, which takes longer.
+        split: Set for a batch of parts, which are then joined into their rows.
     """
 
     def __init__(
@@ -98,12 +101,14 @@ class ResultReader:
         verbatim: VerbatimCheck | None = None,
         answer_class: AnswerClass | None = None,
         warnings: Mapping[int, str] | None = None,
+        split: StoredSplit | None = None,
     ) -> None:
         self._ask = ask
         self._batch = batch
         self.name = encode(batch, "batch")
         self._numbers = numbers
         self._warnings = warnings
+        self.split = split
         self.tally = tally or Tally(None)
         self.trial = trial
         self.verbatim = verbatim
@@ -114,17 +119,21 @@ class ResultReader:
         """Return the reader for a batch whose plan is gone. With `has_inputs`, the caller has the file that it read.
 
         It grades the rows if their expected answers are in that file or in the ledger, and the caller may read them.
+        A caller who may not read the inputs gets a batch of parts as it is stored, with the ids of the parts.
         """
         number = decode(batch.id, "batch")
-        trial = trial_in(batch.meta, batch.rows)
+        trial = trial_in(batch.meta, whole_rows(batch))
+        split = None
         labels = None
         if batch.stores_columns:
             with suppress(Forbidden, WrongVersion):  # the caller is a viewer, or the owner is of an earlier release
                 definition: BatchDefinition = await ask(BatchDefinitionOf(number))
                 has_inputs = True
+                split = split_in(batch.meta)
                 labels = None if batch.then else labels_in(definition.answer_schema)
         results = TrialResults(trial, {}) if trial is not None and has_inputs else None
-        return cls(ask, number, numbers=sample_in(batch.meta, batch.rows), tally=Tally(labels), trial=results)
+        numbers = sample_in(batch.meta, (split or batch).rows)
+        return cls(ask, number, numbers=numbers, tally=Tally(labels), trial=results, split=split)
 
     async def pages(self, *, inputs: Iterator[Input] | bool = False, after: int = 0) -> AsyncIterator[list[ResultRow]]:
         """Yield the rows that follow the first `after`, finished or not.
@@ -134,7 +143,7 @@ class ResultReader:
         Raises:
             Forbidden: the caller may not read the inputs in the ledger.
         """
-        while page := await self._page(after, arguments=inputs is True):
+        async for page in self._pages(after, arguments=inputs is True):
             if not isinstance(inputs, bool):
                 given = await asyncio.to_thread(list, islice(inputs, len(page)))
             elif self._warnings is None:
@@ -143,7 +152,6 @@ class ResultReader:
                 given = [_NO_INPUT] * len(page)
             self.tally.states.update(row.state for row in page)
             yield list(map(self._row, page, given, await self._not_in_source(page)))
-            after = page[-1].row
         if not isinstance(inputs, bool):
             await asyncio.to_thread(next, inputs, None)  # reading past the last row verifies a file
         if self.verbatim is not None:
@@ -154,6 +162,16 @@ class ResultReader:
             return repeat(())
         results = [row.result if row.state == SUCCEEDED else b"" for row in page]
         return await asyncio.to_thread(self.verbatim.flagged, results)
+
+    async def _pages(self, after: int, *, arguments: bool) -> AsyncIterator[list[RowResult]]:
+        if self.split is not None:
+            async for page in joined_pages(self._ask, self._batch, self.split):
+                if later := [row for row in page if row.row > after]:
+                    yield later
+            return
+        while page := await self._page(after, arguments=arguments):
+            yield page
+            after = page[-1].row
 
     async def _page(self, after: int, *, arguments: bool) -> list[RowResult]:
         request: Request[list[RowResult]] = BatchResults(self._batch, after, _PAGE_ROWS)
@@ -167,6 +185,9 @@ class ResultReader:
         trial = self.trial
         correct = None
         flags = {NOT_IN_SOURCE: not_in_source} if not_in_source else _NO_FLAGS
+        if isinstance(outcome, JoinedRow) and outcome.conflicts:
+            flags = {**flags, CONFLICTS: outcome.conflicts}
+            tally.conflicts += 1
         if self._answer_class is not None and outcome.state == SUCCEEDED:
             result, failure = self._answer_class.apply(_decode(outcome.result))
             outcome = replace(outcome, result=msgspec.json.encode(result), failure=failure)

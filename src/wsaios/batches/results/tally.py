@@ -20,12 +20,15 @@ from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
 _HOW_TO: Final = '"Process long documents" in the manual (docs/how-to/send-documents.md)'
+_SPLIT_IN_BATCH: Final = "send long texts in parts with `wsaios batch run --split CHARS`"
+"""The advice for a workflow, which has no such option."""
 
 
 class Tally:
     """The counts of one batch. `labels` has every label, in their order, or is None if the results are no labels.
 
     `too_long` counts the rows that failed because their prompt does not fit into the model's context.
+    `conflicts` counts those whose parts disagree.
     """
 
     def __init__(self, labels: Mapping[str, str] | None) -> None:
@@ -34,6 +37,7 @@ class Tally:
         self.warnings: Counter[str] = Counter()
         self.truncated = 0
         self.too_long = 0
+        self.conflicts = 0
         self.omitted_fields = OmittedFields()
 
     def add_label(self, result: object) -> None:
@@ -42,6 +46,17 @@ class Tally:
         for name in label if isinstance(label, list) else [label]:
             if self.labels is not None and isinstance(name, str) and name in self.labels:
                 self.labels[name] += 1
+
+
+def describe_rows(rows: int, parts: int | None) -> str:
+    """Return a number of rows, with that of their parts if the batch has any."""
+    return amount(rows, "row") + ("" if parts is None else f" in {amount(parts, 'part')}")
+
+
+def conflict_lines(count: int) -> Iterator[str]:
+    """Yield the summary's line on the rows whose parts gave different values."""
+    if count:
+        yield f"conflicts: {amount(count, 'row')} whose parts disagree kept the first value; see the column conflicts"
 
 
 def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
@@ -54,7 +69,9 @@ def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
         yield f"labels: {', '.join(parts)}"
 
 
-def warning_lines(counts: Mapping[str, int], model: str | None = None) -> Iterator[str]:
+def warning_lines(
+    counts: Mapping[str, int], model: str | None = None, split_advice: str = _SPLIT_IN_BATCH
+) -> Iterator[str]:
     """Yield the summary's lines on the rows whose prompts have a warning. `model` is the batch's first."""
     if blank := counts.get(BLANK_PROMPT):
         yield f"blank prompts: {amount(blank, 'row')} had no text to ask about; see the column prompt_warning"
@@ -75,9 +92,10 @@ def warning_lines(counts: Mapping[str, int], model: str | None = None) -> Iterat
         remedy = "shorten the text, or use a language model"
         if model == MULTILINGUAL:
             remedy += f"; of English text, {MINILM} reads {BUILT_IN[MINILM].max_tokens} tokens"
-        yield f"cut prompts: {problem}; see the column prompt_warning; {remedy}"
+        yield f"cut prompts: {problem}; see the column prompt_warning; {remedy}; or " + split_advice
     elif cut:
         remedy = "raise its context length, and ask again with " + option("fresh", value=True)
+        remedy += "; or " + split_advice
         yield (
             f"cut prompts: the server read only a part of {amount(cut, 'row')}; see the column prompt_warning; "
             + remedy
@@ -90,8 +108,8 @@ def truncated_lines(count: int) -> Iterator[str]:
         yield f"truncated: {amount(count, 'result')} may be incomplete (token limit or unknown finish reason)"
 
 
-def too_long_lines(count: int) -> Iterator[str]:
+def too_long_lines(count: int, split_advice: str = _SPLIT_IN_BATCH) -> Iterator[str]:
     """Yield the summary's line on the rows whose prompts do not fit into the model's context."""
     if count:
-        remedy = f"use a larger one, or see {_HOW_TO}"
-        yield f"too long: the model's context is too small for {amount(count, 'row')}; {remedy}"
+        remedy = "use a larger one, or " + split_advice + f"; see {_HOW_TO}"
+        yield f"too long: the model's context is too small for {amount(count, 'row')}; " + remedy

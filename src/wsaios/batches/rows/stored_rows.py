@@ -8,6 +8,7 @@ import msgspec
 
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import RowSelection, entries
+from wsaios.batches.rows.stored_parts import SPLIT
 from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
@@ -54,7 +55,7 @@ def stored_rows(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mappin
         return
     # The scheduler fills the template from the columns, so an ordinary row needs no arguments here.
     for row in islice(rows, selection.limit):
-        if row.failure or row.is_partial or ARGUMENTS in row.values or _storable(row.values) is None:
+        if row.failure or row.is_partial or ARGUMENTS in row.values or storable(row.values) is None:
             yield from _from_entries([row], selection)
         else:
             yield row.values
@@ -71,26 +72,28 @@ def _from_entries(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mapp
     template = _stored_template(selection)
     needed = {
         selection.id_column,
+        SPLIT,
         *(name for text in selection.then_prompts.values() for name in template_of(text).wanted),
     }
     for entry in entries(rows, selection, only_own=True):
         columns = entry.columns
         if entry.failure:
-            least = {name: value for name, value in columns.items() if name == selection.id_column}
-            yield _storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
+            least = {name: value for name, value in columns.items() if name in {selection.id_column, SPLIT}}
+            yield storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
             continue
         own = entry.own
         # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
         renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in own.values())
         row = columns if renders and ARGUMENTS not in columns else row_with_arguments(columns, own)
-        stored = _storable({**row, **entry.marks} if entry.marks else row)
+        stored = storable({**row, **entry.marks} if entry.marks else row)
         if stored is None:
             least = {name: value for name, value in columns.items() if name in needed}
             stored = row_with_arguments(least | entry.marks, own)
         yield stored
 
 
-def _storable(row: Mapping[str, Any]) -> Mapping[str, Any] | None:
+def storable(row: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the row if it is JSON and small enough for a task, and otherwise None."""
     try:
         size_bytes = len(_encode(row))
     except (TypeError, ValueError, RecursionError):

@@ -9,6 +9,7 @@ from typing import Final, NoReturn
 from wsaios.batches.costs.changes import ROW_CONTENT, differences, functions_of
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.files import free_name, temp_path
+from wsaios.batches.rows.stored_parts import whole_rows
 from wsaios.batches.run.backups import back_up, backup_note
 from wsaios.batches.run.written_files import LastRun, Written, WrittenFiles
 from wsaios.batches.trial.trial import SAMPLE
@@ -107,7 +108,7 @@ class OutputGuard:
             if not is_ours and (copy := await asyncio.to_thread(back_up, path, temp_path(path))):
                 plan.warn(backup_note(path, copy))
         files = [(path, temp_path(path)) for path in (plan.paths.results, plan.paths.errors)]
-        written = Written(name, str(plan.file.path), batch.rows)
+        written = Written(name, str(plan.file.path), (plan.split or batch).rows)
         last = LastRun(name, self.is_repeated(batch))
         await self._records.remember([pair for pair in files if pair[1].exists()], written, last)
 
@@ -199,7 +200,7 @@ class OutputGuard:
 
 
 def _written_by(batch: BatchView) -> Written:
-    return Written(batch.id, str(batch.meta.get("input", "")), batch.rows)
+    return Written(batch.id, str(batch.meta.get("input", "")), whole_rows(batch))
 
 
 def refuse_ledger(plan: BatchPlan, ledger: Path | None) -> None:

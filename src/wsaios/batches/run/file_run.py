@@ -20,6 +20,7 @@ from wsaios.batches.plan.folds import plan_folds
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.error_counts import ErrorCount, top_errors
 from wsaios.batches.results.files import Paths, free_name, refuse_held, why_held
+from wsaios.batches.results.joined_parts import joined_pages
 from wsaios.batches.results.tally import Tally
 from wsaios.batches.results.verbatim import SourceFigures
 from wsaios.batches.run.conflicts import OutputGuard, refuse_ledger, refuse_unknown
@@ -193,7 +194,7 @@ class BatchRun:
         """Say what has changed. A batch records only the address and code that it started with, not later ones."""
         if earlier is not None and await self._records.is_mixed(decode(earlier.id, "batch")):
             earlier = replace(earlier, meta={**earlier.meta, "revisions": {}})
-        await self._driver.announce(stored, earlier, self._url)
+        await self._driver.announce(stored, earlier, self._url, self._folds.folds)
 
     async def _say_how_to_export(self, earlier: BatchView) -> None:
         view = await self._scheduler.ask(BatchStatusOf(decode(earlier.id, "batch")))
@@ -229,12 +230,21 @@ class BatchRun:
             self._driver.take_counts(batch, progress)
             if progress.view.done > progress.view.ended.get(State.SUCCEEDED.word, 0):
                 self._errors = await top_errors(ledger, batch.id)
+            if self._plan.split is not None and not self._tally.states:  # no file was written, which counts the rows
+                async for page in joined_pages(ledger.ask, batch.id, self._plan.split):
+                    self._tally.states.update(row.state for row in page)
 
     def _summary(self) -> Summary:
         driver = self._driver
         seconds = time.monotonic() - self._began_s
         summary = summary_of(
-            self._plan, driver.batch, driver.before, completed=self._completed, seconds=seconds, ledger=self._url
+            self._plan,
+            driver.batch,
+            driver.before,
+            completed=self._completed,
+            seconds=seconds,
+            ledger=self._url,
+            row_states=self._tally.states,
         )
         summary = replace(
             summary,
@@ -246,7 +256,7 @@ class BatchRun:
             summary = replace(summary, prices={}, cache_hits=None)  # only that scheduler knows them
         if summary.finished:
             summary = replace(summary, labels=self._tally.labels, prompt_warnings=dict(self._tally.warnings))
-            summary = replace(summary, not_in_source=self._not_in_source)
+            summary = replace(summary, not_in_source=self._not_in_source, conflicts=self._tally.conflicts)
             unreadable = len(self._plan.table.findings.failed_rows)
             summary = replace(summary, unreadable=unreadable, too_long=self._tally.too_long)
             if self._tally.omitted_fields.rows:

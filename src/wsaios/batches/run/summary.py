@@ -1,5 +1,6 @@
 """The summary of a batch run."""
 
+from collections.abc import Mapping
 from typing import Any, Final
 
 import msgspec
@@ -20,6 +21,14 @@ from wsaios.kernel.trial_views import Accuracy, Projection
 from wsaios.kernel.usage import Usage
 
 _TERMINAL_STATES: Final = (State.SUCCEEDED, State.FAILED, State.CANCELLED, State.EXPIRED, State.LOST)
+
+
+class TaskCounts(msgspec.Struct, frozen=True):
+    """The number of a batch's tasks, of those that have finished, and of those that did so without a result."""
+
+    total: int
+    ended: int
+    unsuccessful: int
 
 
 class Summary(msgspec.Struct, frozen=True):
@@ -50,6 +59,8 @@ class Summary(msgspec.Struct, frozen=True):
         not_in_source: the rows of a finished batch with a value that is not in their text; None without `verbatim`.
         ungraded_examples: the input's rows that are left out of `accuracy`, because the model got them as examples.
         cross_validation: the estimate that the option `folds` gives; None until all folds have finished.
+        parts: the counts of the parts; None without `split`. `ran`, `reused` and `top_errors` then count parts too.
+        conflicts: the rows of a finished batch whose parts disagree.
     """
 
     id: str | None
@@ -87,6 +98,13 @@ class Summary(msgspec.Struct, frozen=True):
     mixed_models: tuple[str, ...] = ()
     omitted_fields: OmittedFields | None = None
     cross_validation: CrossValidation | None = None
+    parts: TaskCounts | None = None
+    conflicts: int = 0
+
+    @property
+    def tasks(self) -> TaskCounts:
+        """The counts of the parts if the batch has any, and otherwise those of the rows."""
+        return self.parts or TaskCounts(self.rows, self.ended, self.unsuccessful)
 
     @property
     def ended(self) -> int:
@@ -105,14 +123,27 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 def summary_of(
-    plan: BatchPlan, batch: Batch | None, before: int, *, completed: bool, seconds: float, ledger: str
+    plan: BatchPlan,
+    batch: Batch | None,
+    before: int,
+    *,
+    completed: bool,
+    seconds: float,
+    ledger: str,
+    row_states: Mapping[str, int],
 ) -> Summary:
-    """Summarize a run; `before` rows had finished when it started, and `completed` means it was not stopped."""
+    """Summarize a run; `before` rows had finished when it started, and `completed` means it was not stopped.
+
+    For a batch of parts, `row_states` counts the joined rows.
+    """
     ended = {} if batch is None else batch.ended
     done = sum(ended.values())
-    succeeded = ended.get(State.SUCCEEDED, 0)
     finished = completed and batch is not None and done >= batch.rows
     counts: dict[str, Any] = {state.word: ended.get(state, 0) for state in _TERMINAL_STATES}
+    parts = None
+    if plan.split is not None and batch is not None:
+        parts = TaskCounts(batch.rows, done, done - counts["succeeded"])
+        counts = {state: row_states.get(state, 0) for state in counts}
     return Summary(
         id=None if batch is None else encode(batch.id, "batch"),
         finished=finished,
@@ -121,10 +152,11 @@ def summary_of(
         seconds=seconds,
         out=str(plan.paths.results),
         first_out=str(plan.paths.results if batch is None else batch.meta["out"]),
-        errors=str(plan.paths.errors) if finished and done > succeeded else None,
+        errors=str(plan.paths.errors) if finished and sum(counts.values()) > counts["succeeded"] else None,
         ledger=ledger,
         cache_hits=plan.models.cache_hits,
         prices=plan.models.describe_prices(),
         reused=0 if batch is None else batch.meta.get(REUSED, 0),
+        parts=parts,
         **counts,
     )

@@ -12,6 +12,7 @@ from wsaios.batches.progress.displays import SilentProgress
 from wsaios.batches.results.files import ResultFiles, result_files
 from wsaios.batches.results.kept_columns import KeptColumns
 from wsaios.batches.results.reader import WITHOUT_OUTCOME, Ask, ResultReader, RowId
+from wsaios.batches.rows.stored_parts import split_in
 from wsaios.batches.trial.trial import SAMPLE
 from wsaios.kernel.errors import InputError, LedgerBroken
 from wsaios.kernel.ids import decode
@@ -51,6 +52,8 @@ async def wrote_files(plan: BatchPlan, ask: Ask, batch: BatchView) -> bool:
     """
     meta = batch.meta
     kept = None
+    if split_in(meta) is not None:  # every release with parts records the files that it writes
+        return False
     if meta.get(SAMPLE) != plan.table.only or (meta.get("id") is not None and batch.rows > plan.checked.rows):
         return False
     request = replace(

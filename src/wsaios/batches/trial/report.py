@@ -227,10 +227,11 @@ def _projection_line(projection: Projection) -> str:
         used = f"{tokens}, at an unknown price"
     else:
         used = f"{format_money(projection.cost, projection.cost_usd)} for {tokens}"
-    basis = f"at the average of {amount(projection.measured_rows, 'paid row')}"
+    in_parts = "" if projection.parts is None else f" in {amount(projection.parts, 'part')}"
+    basis = f"at the average of {amount(projection.measured_rows, 'paid part' if in_parts else 'paid row')}"
     if projection.length_ratio != 1:
         basis += f", corrected because the whole input's prompts are {projection.length_ratio:g} times as long"
-    return f"projected cost of all {projection.rows:,} rows: about {used} ({basis})"
+    return f"projected cost of all {projection.rows:,} rows{in_parts}: about {used} ({basis})"
 
 
 def _scope_lines(accuracy: Accuracy) -> Iterator[str]:

@@ -18,6 +18,8 @@ SAMPLE: Final = "sample"
 """The key of that list."""
 INPUT_ROWS: Final = "input_rows"
 """The key of the number of rows from which a sample was drawn."""
+INPUT_PARTS: Final = "input_parts"
+"""The key of the number of their parts, with the option `split`."""
 EXPECT: Final = "expect"
 """The key under which the metadata has the columns of expected answers, and how they are compared."""
 LENGTHS: Final = "prompt_lengths"
@@ -34,6 +36,7 @@ class Trial(msgspec.Struct, frozen=True):
         is_in_rows: Whether the batch's rows have these columns, so that it can be graded later.
         lengths: For a sample, the estimated tokens of each prompt of the input; empty if they are not known.
         example_rows: The rows that have an expected answer but are not graded, because they are among the examples.
+        parts: With the option `split`, the number of parts that each of the `lengths` covers.
     """
 
     rows: int
@@ -42,6 +45,7 @@ class Trial(msgspec.Struct, frozen=True):
     is_in_rows: bool = False
     lengths: Sequence[int] = ()
     example_rows: frozenset[int] = frozenset()
+    parts: Sequence[int] = ()
 
     @property
     def graders(self) -> dict[str, Grader]:
@@ -67,7 +71,12 @@ class Trial(msgspec.Struct, frozen=True):
             first, *others = (_StoredColumn(column, grader) for column, grader in self.graders.items())
             stored = msgspec.structs.replace(first, others=tuple(others), example_rows=tuple(sorted(self.example_rows)))
             meta[EXPECT] = msgspec.to_builtins(stored)
-        if self.lengths:
+        if self.parts:
+            tokens = sum(self.lengths[number - 1] for number in numbers)
+            parts = sum(self.parts[number - 1] for number in numbers)
+            meta[LENGTHS] = [tokens / parts, sum(self.lengths) / sum(self.parts)]
+            meta[INPUT_PARTS] = sum(self.parts)
+        elif self.lengths:
             meta[LENGTHS] = [fmean(self.lengths[number - 1] for number in numbers), fmean(self.lengths)]
         return meta
 

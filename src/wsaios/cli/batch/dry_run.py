@@ -13,6 +13,7 @@ from wsaios.batches.costs.estimate import estimate_alone, estimate_plan
 from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.progress.displays import progress_for, reading_progress
+from wsaios.batches.results.tally import describe_rows
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.batch_definitions import no_effect
@@ -46,7 +47,10 @@ def print_preview(
         )
     model = str(plan.request.model)
     if as_json:
-        print_json(plain(estimate))
+        fields = plain(estimate)
+        if estimate.parts is None:
+            del fields["parts"]
+        print_json(fields)
     else:
         hint = "an operator can set one" if plan.is_described(plan.request.callee) else "give --price to see estimates"
         print_lines(map(printable, _lines(estimate, model, price_hint=hint if model in plan.models.served else None)))
@@ -87,17 +91,18 @@ async def _estimate(request: BatchRequest, url: str, *, checks_out: bool, quiet:
 
 
 def _lines(estimate: Preview, model: str, *, price_hint: str | None) -> Iterator[str]:
+    unit = "row" if estimate.parts is None else "part"
     for number, row in enumerate(estimate.first, 1):
-        yield f"row {number}"
+        yield f"{unit} {number}"
         for message in row["messages"]:
             first, *rest = _text_of(message.get("content")).split("\n")
             yield f"  {'input' if 'input' in row else message['role']}: {first}"
             yield from (f"    {line}" for line in rest)
     if estimate.first and (params := estimate.first[0]["params"]):
         yield f"parameters: {json.dumps(params, ensure_ascii=False)}"
-    yield f"dry run: {amount(estimate.rows, 'row')} for {model}; nothing was sent"
+    yield f"dry run: {describe_rows(estimate.rows, estimate.parts)} for {model}; nothing was sent"
     if estimate.reused:
-        yield f"reused: {amount(estimate.reused, 'row')} from earlier batches, which the estimates leave out"
+        yield f"reused: {amount(estimate.reused, unit)} from earlier batches, which the estimates leave out"
     yield f"input: about {amount(estimate.estimated_input_tokens, 'token')} (a rough estimate from the character count)"
     if estimate.attachments:
         attachments = amount(estimate.attachments, "attachment")

@@ -10,6 +10,7 @@ from typing import Final
 from wsaios.batches.results.export import BatchExport
 from wsaios.batches.results.files import Paths, refuse_held, temp_path
 from wsaios.batches.results.row_ids import OriginalInput
+from wsaios.batches.rows.stored_parts import whole_rows
 from wsaios.batches.run.backups import back_up
 from wsaios.batches.trial.trial import EXPECT
 from wsaios.cli.errors import reporting_errors
@@ -85,7 +86,7 @@ def _original_input(batch: BatchView, *, keep_columns: bool) -> OriginalInput | 
     if not isinstance(batch.meta.get("input"), str) or not (keep_columns or grades or batch.meta.get("id")):
         return None
     try:
-        return OriginalInput(batch.meta, batch.rows)
+        return OriginalInput(batch.meta, whole_rows(batch))
     except InputError as error:
         if batch.stores_columns:
             return None

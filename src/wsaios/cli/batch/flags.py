@@ -104,6 +104,10 @@ class RunFlags(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = False
     ocr: OcrOption = False
+    split: Annotated[
+        int | None,
+        typer.Option("--split", metavar="CHARS", help="Send a longer text in parts, and join their answers."),
+    ] = None
     system: Annotated[str | None, typer.Option("--system", metavar="TEXT", help="System message for every row.")] = None
     params: Annotated[
         list[str] | None,
@@ -449,7 +453,7 @@ class RunCommand(ShortHelp):
         ),
         "Reading the input": (
             *("--format", "--encoding", "--delimiter", "--decimal", "--header-line", "--sheet", "--quoting", "--skip"),
-            "--ocr",
+            *("--ocr", "--split"),
         ),
         "Results": (
             *("--id", "--keep-columns", "--keep-failed", "--explode", "--fields-only"),

@@ -23,7 +23,14 @@ from wsaios.batches.plan.text_forms import parse_params, parse_price
 from wsaios.batches.progress.displays import progress_for, reading_progress
 from wsaios.batches.progress.eta import speed
 from wsaios.batches.results.omitted_fields import omitted_field_lines
-from wsaios.batches.results.tally import label_lines, too_long_lines, truncated_lines, warning_lines
+from wsaios.batches.results.tally import (
+    conflict_lines,
+    describe_rows,
+    label_lines,
+    too_long_lines,
+    truncated_lines,
+    warning_lines,
+)
 from wsaios.batches.results.verbatim import source_lines
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
@@ -226,7 +233,7 @@ def _is_complete(summary: Summary, request: BatchRequest) -> bool:
 
 def _print_summary(summary: Summary, request: BatchRequest, *, quiet: bool, as_json: bool) -> None:
     if quiet or as_json:
-        for line in warning_lines(summary.prompt_warnings, request.model):
+        for line in warning_lines(summary.prompt_warnings, request.model, request.split_advice):
             print_stderr(spell(line, flag_spelling))
         for line in (*omitted_field_lines(summary.omitted_fields), *_rare_label_lines(summary), *_mixed_lines(summary)):
             print_stderr(line)
@@ -274,8 +281,10 @@ def _stop_reason(summary: Summary) -> str:
 def _unfinished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     verb = "waits for the provider" if _stop_reason(summary) == WAITING else "stopped"
     remaining = f"{summary.rows - summary.ended:,} to go of {amount(summary.rows, 'row')}"
+    if (parts := summary.parts) is not None:
+        remaining += f" ({parts.total - parts.ended:,} of {amount(parts.total, 'part')})"
     yield f"{_title(summary, request)} {verb}: {_counts(summary)}, {remaining}"
-    yield from _error_lines(summary)
+    yield from _error_lines(summary, request.unit)
     yield from _usage_lines(summary, request)
 
 
@@ -296,11 +305,16 @@ def _resume_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
 
 
 def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
-    yield f"{_title(summary, request)}: {amount(summary.rows, 'row')}, {_counts(summary)}"
-    yield from _error_lines(summary)
+    rows = describe_rows(summary.rows, None if summary.parts is None else summary.parts.total)
+    yield f"{_title(summary, request)}: {rows}, {_counts(summary)}"
+    yield from _error_lines(summary, request.unit)
     yield from map(printable, label_lines(summary.labels))
-    yield from (spell(line, flag_spelling) for line in warning_lines(summary.prompt_warnings, request.model))
+    yield from (
+        spell(line, flag_spelling)
+        for line in warning_lines(summary.prompt_warnings, request.model, request.split_advice)
+    )
     yield from omitted_field_lines(summary.omitted_fields)
+    yield from conflict_lines(summary.conflicts)
     yield from _usage_lines(summary, request)
     yield from map(printable, trial_lines(summary.examples, summary.accuracy, summary.projection))
     yield from example_lines(summary.ungraded_examples)
@@ -310,8 +324,10 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
         yield "the results are complete, but there is no estimate, because the folds have not finished"
     yield from map(printable, source_lines(summary.not_in_source))
     if summary.ran:
-        before = f", {summary.ended - summary.ran:,} finished earlier" if summary.ended > summary.ran else ""
-        yield f"{amount(summary.ran, 'row')} in {summary.seconds:.1f} s ({speed(summary.rate)} rows/s){before}"
+        earlier = summary.tasks.ended - summary.ran
+        before = f", {earlier:,} finished earlier" if earlier > 0 else ""
+        unit = request.unit
+        yield f"{amount(summary.ran, unit)} in {summary.seconds:.1f} s ({speed(summary.rate)} {unit}s/s){before}"
     elif request.folds is None or (summary.cross_validation is not None and not summary.cross_validation.ran):
         yield spell(describe_no_work(request, at_provider=bool(summary.provider_batches)), flag_spelling)
     yield f"results: {summary.out}" if summary.out else "to write the results to a file, add --out FILE"
@@ -321,7 +337,7 @@ def _finished_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
 
 def _retry_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     """Yield how to run the unsuccessful rows of a finished batch again, if that can help any."""
-    yield from too_long_lines(summary.too_long)
+    yield from (spell(line, flag_spelling) for line in too_long_lines(summary.too_long, request.split_advice))
     may_succeed = summary.failed > summary.unreadable + summary.too_long
     # Rows dropped by `drop_oldest` are not replayed.
     if may_succeed or summary.lost or (summary.cancelled and request.overflow != "drop_oldest"):
@@ -332,7 +348,7 @@ def _retry_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
 
 def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     if summary.usage is not None and (summary.usage.tokens or summary.usage.cost):
-        yield describe_usage(summary.usage, summary.rows, summary.ended - summary.ran)
+        yield describe_usage(summary.usage, summary.tasks.total, summary.tasks.ended - summary.ran)
         if summary.ran:
             yield from (printable(f"price of {model}: {price}") for model, price in summary.prices.items())
     if summary.provider_batches and summary.finished:
@@ -343,7 +359,7 @@ def _usage_lines(summary: Summary, request: BatchRequest) -> Iterator[str]:
     yield from _mixed_lines(summary)
     if summary.reused:
         again = spell(how_to_ask_again(request), flag_spelling)
-        yield f"reused: {amount(summary.reused, 'row')} from earlier batches, at no cost ({again})"
+        yield f"reused: {amount(summary.reused, request.unit)} from earlier batches, at no cost ({again})"
     if summary.cache_hits is not None and summary.ran:
         yield f"cache: {amount(summary.cache_hits, 'hit')}"
     yield from truncated_lines(summary.truncated)
@@ -359,9 +375,9 @@ def _rare_label_lines(summary: Summary) -> Iterator[str]:
         yield printable(f"warning: {spell(line, flag_spelling)}")
 
 
-def _error_lines(summary: Summary) -> Iterator[str]:
+def _error_lines(summary: Summary, unit: str) -> Iterator[str]:
     for error in summary.top_errors:
-        yield printable(f"  {amount(error.rows, 'row')}: {error.type}{': ' if error.message else ''}{error.message}")
-    others = summary.unsuccessful - sum(error.rows for error in summary.top_errors)
+        yield printable(f"  {amount(error.rows, unit)}: {error.type}{': ' if error.message else ''}{error.message}")
+    others = summary.tasks.unsuccessful - sum(error.rows for error in summary.top_errors)
     if summary.top_errors and others > 0:
-        yield f"  {amount(others, 'row')}: other errors"
+        yield f"  {amount(others, unit)}: other errors"

@@ -46,6 +46,7 @@ class Preview(msgspec.Struct, frozen=True):
         ways: The cost of running the batch online, as a provider's batch, and with its cheap model.
         fold_rows: The examples about which the option `folds` would ask the model. The tokens and costs include them.
         unrecognised_pages: The pages that the option ``ocr`` has yet to recognise, and that the estimates leave out.
+        parts: With the option ``split``, the number of the rows' parts. `first` and `reused` then refer to parts.
     """
 
     rows: int
@@ -60,6 +61,7 @@ class Preview(msgspec.Struct, frozen=True):
     ways: list[WayEstimate] = []
     fold_rows: int = 0
     unrecognised_pages: int = 0
+    parts: int | None = None
 
 
 class Candidate(NamedTuple):

@@ -5,7 +5,9 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
+from wsaios.batches.results.joined_parts import joined_pages
 from wsaios.batches.results.reader import Ask
+from wsaios.batches.rows.stored_parts import split_in
 from wsaios.kernel.ids import decode
 from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler.api.requests import BatchRowsOf, ListBatches
@@ -56,7 +58,12 @@ async def sealed_batches(ask: Ask, handler: str = "", *, tenant: str = "") -> As
 
 
 async def rows_of(ask: Ask, batch: BatchView, *, with_columns: bool = True) -> AsyncIterator[RowResult]:
-    """Yield a batch's rows in order."""
+    """Yield a batch's rows in order. Parts are joined into their rows."""
+    if (split := split_in(batch.meta)) is not None:
+        async for joined in joined_pages(ask, decode(batch.id, "batch"), split):
+            for row in joined:
+                yield row
+        return
     after = 0
     while page := await ask(BatchRowsOf(decode(batch.id, "batch"), after, _PAGE_ROWS, arguments=with_columns)):
         for row in page:

@@ -182,12 +182,13 @@ class EarlierTexts:
         return {self._plan.numbers[row.row - 1] async for row in rows if row.state == SUCCEEDED}
 
     async def _answered_numbers(self) -> set[int]:
-        """Return the numbers, in the input, of the rows that have an answer."""
-        sent = [number for number in self._plan.numbers if number not in self._plan.table.findings.failed_rows]
+        """Return the numbers, in the input, of the rows that have an answer. With parts, each needs one."""
+        sent = await asyncio.to_thread(self._plan.sent_numbers)
         try:
-            return {sent[position] for position in await self._answered()}
+            answered = await self._answered()
         except WrongVersion:  # the scheduler is of an earlier release, and cannot tell
             return set()
+        return set(sent) - {number for position, number in enumerate(sent) if position not in answered}
 
     async def _set_texts(self, texts: Mapping[int, Any]) -> None:
         """Give the rows these earlier texts, by row number, and all other rows today's."""

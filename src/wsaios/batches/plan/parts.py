@@ -1,0 +1,52 @@
+"""Apply the option `split` to the input of a batch."""
+
+import sys
+from itertools import islice
+from typing import Final
+
+from msgspec.structs import replace
+
+from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.rows.reader import RowSelection, check
+from wsaios.batches.rows.splitter import Splitter
+from wsaios.batches.rows.stored_parts import StoredSplit
+from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.schema_types import label_lists
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.tables.source import InputTable
+
+_UNJOINABLE_PARAMS: Final = ("logprobs", "top_logprobs", "tools", "functions")
+
+
+def with_splitter(
+    request: BatchRequest, intake: RowSelection, models: Models, schema: object
+) -> tuple[RowSelection, Splitter | None]:
+    """Return the selection for whole rows, and what cuts them. Raises `InvalidInput` if the option cannot apply."""
+    if request.split is None:
+        return intake, None
+    if intake.prompts is None or intake.prompts.template is None:
+        raise no_effect(
+            "split", "cuts a value of the prompt's template; give one, such as " + option("prompt", "{text}")
+        )
+    model = models.served.get(request.model or "")
+    params = {**({} if model is None else model.config.params), **(request.params or {})}
+    for name in _UNJOINABLE_PARAMS:
+        if params.get(name):
+            raise InvalidInput(option("split"), f"cannot join answers with the parameter {name}", code="conflict")
+    if schema is None and params.get("response_format") not in (None, {"type": "text"}):
+        reason = "joins JSON only by a schema; in place of response_format, give " + option("schema")
+        raise InvalidInput(option("split"), reason, code="conflict")
+    # The limit on the size of a request applies to each part, and not to the whole row.
+    return replace(intake, model_bytes=sys.maxsize), Splitter(request.split, intake.prompts.template, intake)
+
+
+def check_parts(splitter: Splitter, table: InputTable, rows: int, schema: object) -> StoredSplit:
+    """Check that the first `rows` can be sent in parts, and return what the batch records. Raises `InputError`."""
+    prompts = splitter.selection.prompts
+    gives_passages = prompts is not None and prompts.gives_vectors
+    cut_columns = set(map(splitter.long_placeholder, islice(table.rows(), rows)))
+    if rows:
+        check(lambda: splitter.parts(table.rows()), splitter.part_selection)
+    return StoredSplit(rows, sorted(filter(None, cut_columns)), gives_passages, schema is not None, label_lists(schema))

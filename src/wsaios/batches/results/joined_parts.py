@@ -1,0 +1,173 @@
+"""Join the outcomes of a row's parts into one, from what the ledger has and without asking a model."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from msgspec.structs import asdict, replace
+
+from wsaios.batches.rows.stored_parts import PART_ID, SPLIT, StoredPart, StoredSplit
+from wsaios.definitions.template import inserted_text, is_blank, value_of
+from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.ids import encode
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Failure
+from wsaios.kernel.value_type import FieldPath
+from wsaios.kernel.views import CUT_PROMPT, RowResult
+from wsaios.scheduler.api.requests import BatchRowsOf, Request
+from wsaios.tables.output.layout import ResultLayout, free_name
+from wsaios.tables.output.nested import WHOLE_ANSWER
+from wsaios.tables.output.table import is_message
+
+CONFLICTS: Final = "conflicts"
+_PASSAGE: Final = {"text": {"type": "string"}, "vector": {"type": "array", "items": {"type": "number"}}}
+PASSAGES: Final = {"type": "array", "items": {"type": "object", "properties": _PASSAGE, "required": list(_PASSAGE)}}
+"""The schema of an embedding model's joined results."""
+_PAGE_PARTS: Final = 1000
+_NOT_JOINABLE: Final = Failure("InvalidInput", "the parts' answers cannot be joined; check the model's parameters")
+
+
+class JoinedRow(RowResult, frozen=True):
+    """The outcome of an input row. `conflicts` names each field on which its parts disagree, with their values."""
+
+    conflicts: list[str] = []  # noqa: RUF012  # msgspec copies it
+
+
+class _Part(NamedTuple):
+    stored: StoredPart
+    outcome: RowResult
+    columns: dict[str, Any]
+
+    @property
+    def text(self) -> str:
+        return inserted_text(value_of(self.stored.placeholder, self.columns))
+
+
+async def joined_pages(
+    ask: Callable[[Request[Any]], Awaitable[Any]], batch: int, split: StoredSplit
+) -> AsyncIterator[list[RowResult]]:
+    """Yield a `JoinedRow` for each input row of a batch of parts, finished or not, with its id and its columns.
+
+    Raises:
+        Forbidden: the caller may not read the batch's inputs.
+        NotPossible: the ledger no longer has them.
+    """
+    parts_by_row: dict[str | int, list[_Part]] = {}
+    after = 0
+    while page := await ask(BatchRowsOf(batch, after, _PAGE_PARTS, arguments=True)):
+        rows: list[RowResult] = []
+        for outcome in page:
+            part = _stored_part(outcome, batch)
+            parts = parts_by_row.setdefault(part.stored.row_id, [])
+            parts.append(part)
+            if len(parts) == part.stored.parts:
+                rows.append(_joined_row(parts_by_row.pop(part.stored.row_id), split))
+        if rows:
+            yield rows
+        after = page[-1].row
+
+
+def _stored_part(outcome: RowResult, batch: int) -> _Part:
+    columns = msgspec.json.decode(outcome.arguments) if outcome.arguments else None
+    if not columns or SPLIT not in columns:
+        raise NotPossible("join the parts of", encode(batch, "batch"), "incomplete", "run its command again")
+    columns.pop(PART_ID, None)
+    return _Part(msgspec.convert(columns.pop(SPLIT), StoredPart), outcome, columns)
+
+
+def _joined_row(parts: list[_Part], split: StoredSplit) -> JoinedRow:
+    stored = parts[0].stored
+    outcomes = [part.outcome for part in parts]
+    warnings = [outcome.prompt_warning for outcome in outcomes]
+    row = replace(
+        JoinedRow(**asdict(_deciding_outcome(outcomes))),
+        row=stored.row,
+        input_id=stored.row_id,
+        arguments=msgspec.json.encode(_whole_columns(parts)),
+        prompt_warning=max(warnings, key=lambda warning: (warning.startswith(CUT_PROMPT), len(warning))),
+    )
+    if row.state != State.SUCCEEDED.word or (len(parts) == 1 and not split.gives_passages):
+        return row
+    answers = [msgspec.json.decode(outcome.result) for outcome in outcomes]
+    conflicts: list[str] = []
+    result: object
+    if split.gives_passages:
+        result = [{"text": part.text, "vector": vector} for part, vector in zip(parts, answers, strict=True)]
+    elif split.has_schema and not any(map(is_message, answers)):
+        result = merge_values(answers, split.label_lists, conflicts)
+    elif all(isinstance(answer, str) for answer in answers):
+        result = _joined_answers(answers, parts)
+    else:  # a running scheduler does not tell that its model's settings ask for logprobs or tools
+        return replace(row, state=State.FAILED.word, result=b"", failure=_NOT_JOINABLE)
+    return replace(
+        row,
+        result=msgspec.json.encode(result),
+        conflicts=conflicts,
+        truncated=any(outcome.truncated for outcome in outcomes),
+        omitted_fields=any(outcome.omitted_fields for outcome in outcomes),
+        thinking="\n\n".join(outcome.thinking for outcome in outcomes if outcome.thinking),
+    )
+
+
+def _deciding_outcome(outcomes: list[RowResult]) -> RowResult:
+    """Return the outcome whose state the row takes: the first failure, or else an unfinished part, or the first."""
+    for number, outcome in enumerate(outcomes, 1):
+        if outcome.failure is not None and len(outcomes) > 1:
+            message = f"part {number} of {len(outcomes)}: {outcome.failure.message or outcome.state}"
+            return replace(outcome, failure=replace(outcome.failure, message=message))
+    return next((outcome for outcome in outcomes if outcome.state != State.SUCCEEDED.word), outcomes[0])
+
+
+def _whole_columns(parts: list[_Part]) -> dict[str, Any]:
+    """Return the row's columns. They lack its long text if a part was too large to be stored as a column."""
+    first = parts[0].stored
+    columns = parts[0].columns
+    if len(parts) == 1 and not (first.space_before or first.space_after):
+        return columns
+    if any(first.placeholder not in part.columns for part in parts):
+        return {name: value for name, value in columns.items() if name != first.placeholder}
+    return columns | {first.placeholder: first.space_before + _joined_text([part.text for part in parts], parts)}
+
+
+def _joined_answers(answers: list[str], parts: list[_Part]) -> str:
+    """Return the answers with the source's white space between them. The two ends stay as the model wrote them."""
+    leading_space = answers[0].removesuffix(answers[0].lstrip())
+    return leading_space + _joined_text(answers[:-1], parts[:-1]) + answers[-1].lstrip()
+
+
+def _joined_text(texts: list[str], parts: list[_Part]) -> str:
+    return "".join(text.strip() + part.stored.space_after for text, part in zip(texts, parts, strict=True))
+
+
+def merge_values(values: list[Any], label_lists: list[FieldPath], conflicts: list[str], path: FieldPath = ()) -> Any:
+    """Return one value for those that a row's parts have at `path`. Add the fields that differ to `conflicts`."""
+    given = [value for value in values if not is_blank(value)]
+    if not given:
+        return next((value for value in values if value is not None), None)
+    if all(isinstance(value, bool) for value in given):
+        return any(given)
+    if all(isinstance(value, list) for value in given):
+        items = [item for value in given for item in value]
+        return list({msgspec.json.encode(item): item for item in items}.values()) if path in label_lists else items
+    if all(isinstance(value, dict) for value in given):
+        by_field: dict[str, list[Any]] = {}
+        for value in given:
+            for name, field in value.items():
+                by_field.setdefault(name, []).append(field)
+        return {name: merge_values(fields, label_lists, conflicts, (*path, name)) for name, fields in by_field.items()}
+    if any(value != given[0] for value in given):
+        differing = " | ".join(dict.fromkeys(map(inserted_text, given)))
+        conflicts.append(f"{'.'.join(path) or WHOLE_ANSWER}: {differing}")
+    return given[0]
+
+
+def joined_layout(layout: ResultLayout, split: StoredSplit | None) -> ResultLayout:
+    """Return the layout with a column for conflicts, or without what each passage would repeat of its whole row."""
+    if split is None or layout.answer is None:
+        return layout
+    if not split.gives_passages:
+        return replace(layout, flags=layout.flags | {CONFLICTS: free_name(CONFLICTS, layout.inputs, "result_")})
+    if layout.explode is None:
+        return layout
+    inputs = tuple(name for name in layout.inputs if name not in split.cut_columns)
+    return replace(layout, inputs=inputs, fields_only=True)
