@@ -53,7 +53,7 @@ class Backend(ABC):
         batch_api: Whether rows can be sent through the provider's batch API.
         text_only: Whether it is known that the model cannot read attachments.
         limits_answers: Whether every request gets a limit on its output tokens, even if the user gives none.
-        needs_caller: Whether every request reads `current_caller`, and not only those to the Responses API.
+        needs_caller: Whether every request reads `current_caller`, and not only tool loops and Responses requests.
         chooses_labels: Whether it is an embedding model that answers an input with labels itself.
         chat_model, max_labels: As in `ModelSpec`.
         user_code: Whether the answers depend on code of the user's, of which `revision` covers only the file.

@@ -1,4 +1,4 @@
-"""Keep in memory what clients do not send again: Claude's signed thinking, and responses that are continued by id."""
+"""Keep in memory what clients do not send again: signed thinking and tool calls, and responses continued by id."""
 
 import asyncio
 from collections import Counter, OrderedDict

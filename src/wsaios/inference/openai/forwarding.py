@@ -1,17 +1,22 @@
 """Send whole OpenAI requests to one of a model's servers, streamed or not."""
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.inference.backend import OnChunk
+from wsaios.inference.conversation_memory import current_caller
+from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import Rules, apply_rules
 from wsaios.inference.formats.native_messages import NATIVE_REQUEST
-from wsaios.inference.formats.requests import RESPONSES
+from wsaios.inference.formats.requests import CHAT, RESPONSES
 from wsaios.inference.formats.rerank import RERANK
 from wsaios.inference.openai.adapter import Adapters
 from wsaios.inference.openai.answers import ranking_of, whole_response
+from wsaios.inference.openai.call_signatures import CallSignatures, Message, demands_signature
+from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.relay import relay
 from wsaios.inference.openai.response_events import output_of, relay_events
 from wsaios.inference.openai.responses import ResponsesApi
@@ -33,12 +38,14 @@ class Forwarder:
     """
 
     def __init__(
-        self, client: "HttpClient", streams: CountedStreams, responses: ResponsesApi, adapters: Adapters
+        self, client: "HttpClient", streams: CountedStreams, responses: ResponsesApi, adapters: Adapters, warn: Warn
     ) -> None:
         self._adapters = adapters
         self._client = client
         self._streams = streams
         self._responses = responses
+        self._warn = warn
+        self._has_reported_placeholder = False
 
     async def forward(self, given: ModelInput, server: Server, on_chunk: OnChunk | None = None) -> ModelOutput:
         """Return an output whose value is the response. With `on_chunk`, it has only what the chunks leave open."""
@@ -64,6 +71,51 @@ class Forwarder:
         return await adapter.send(lambda sent: self._send(ApiRequest(url, sent), server, on_chunk), body, whole=True)
 
     def _send(self, request: ApiRequest, server: Server, on_chunk: OnChunk | None) -> Awaitable[ModelOutput]:
+        if request.url == CHAT and current_caller.get().online:
+            return self._send_with_signatures(request.body, server, on_chunk)
+        return self._send_unchanged(request, server, on_chunk)
+
+    async def _send_with_signatures(
+        self, body: dict[str, Any], server: Server, on_chunk: OnChunk | None
+    ) -> ModelOutput:
+        """Send a chat with its calls' signatures. If the server demands a lost one, send it again with a placeholder.
+
+        Google does not bill a refusal.
+        """
+        signatures = CallSignatures(current_caller.get(), server, body["messages"])
+
+        def receive(deliver: OnChunk, chunk: dict[str, Any]) -> None:
+            signatures.note(chunk)
+            deliver(chunk)
+
+        def send(messages: list[Message]) -> Awaitable[ModelOutput]:
+            request = ApiRequest(CHAT, body | {"messages": messages})
+            return self._send_unchanged(request, server, None if on_chunk is None else partial(receive, on_chunk))
+
+        restored = signatures.restored()
+        try:
+            output = await send(restored)
+        except ApiError as error:
+            if not demands_signature(error):
+                raise
+            completed = signatures.restored(with_placeholders=True)
+            if completed == restored:
+                raise
+            output = await send(completed)
+            self._report_placeholder(server)
+        signatures.note(output.value)
+        return output
+
+    def _report_placeholder(self, server: Server) -> None:
+        if not self._has_reported_placeholder:
+            self._has_reported_placeholder = True
+            self._warn(
+                "a tool call's signature is not in memory, so the model continues without its earlier reasoning; "
+                "unless the service has restarted, raise conversation_memory_s, and use one worker and one endpoint",
+                model=server.model,
+            )
+
+    def _send_unchanged(self, request: ApiRequest, server: Server, on_chunk: OnChunk | None) -> Awaitable[ModelOutput]:
         return self._post(request, server) if on_chunk is None else self._stream(on_chunk, request, server)
 
     async def _post(self, request: ApiRequest, server: Server) -> ModelOutput:

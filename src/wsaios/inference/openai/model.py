@@ -193,7 +193,7 @@ class OpenAiModel(Backend, Instance):
         self._checking = asyncio.create_task(self._failover.checker.run(), name="wsaios-model-health")
         self._client = self._new_client()
         self._streams = CountedStreams(self._client.events)
-        self._forwarder = Forwarder(self._client, self._streams, self._responses, self.adapters)
+        self._forwarder = Forwarder(self._client, self._streams, self._responses, self.adapters, self._warn)
 
     async def unload(self) -> None:
         """End the health checks, and close the connections."""

@@ -112,7 +112,8 @@ def _confine_to_tenant(
 
 
 def _set_caller(backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
-    if not (call.has_responses or backend.needs_caller):
+    may_have_signatures = backend.remote and any(map(_is_online_tool_loop, inputs))
+    if not (call.has_responses or backend.needs_caller or may_have_signatures):
         return below(call, inputs)
     return call.conversations.answer(partial(below, call), call.context.tenants, inputs)
 
@@ -133,6 +134,12 @@ def _follow_schemas(
 def _split_requests(name: str, backend: Backend, below: Step, call: HandlerCall, inputs: Inputs) -> Answers:
     # A local backend may learn which API it has only when its files are found, so that is read for each call.
     return answer_requests(inputs, call=partial(below, call), model=name, kind=backend.kind)
+
+
+def _is_online_tool_loop(given: ModelInput) -> bool:
+    if not given.at_most_once:
+        return False
+    return "tools" in given.params or any("tool_calls" in message for message in given.messages)
 
 
 def _has_schemas(inputs: Inputs) -> bool:
