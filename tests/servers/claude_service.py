@@ -38,6 +38,10 @@ def _thinking(body):
     return body.get("thinking", {}).get("type", rules_of(body["model"]).thinking[0])
 
 
+def _is_paused(turn):
+    return turn["content"][-1]["type"] == "server_tool_use"
+
+
 def _thinks(body):
     return _thinking(body) in {"adaptive", "enabled"}
 
@@ -68,7 +72,7 @@ def _problems(body):
         "effort": "effort" in config and config["effort"] not in rules.efforts,
         "sampling": sampling and (rules.sampling == "none" or _thinks(body)),
         "tool_choice": forced and (not rules.forced_tools or _thinking(body) == "enabled"),
-        "prefill": turns[-1]["role"] == "assistant" and not rules.prefill,
+        "prefill": turns[-1]["role"] == "assistant" and not rules.prefill and not _is_paused(turns[-1]),
         "strict": len(strict) > 20 or sum(map(_optional, [*strict, config.get("format", {}).get("schema", {})])) > 24,
         "signature": rules.binds_thinking and any(each != _signature(body, blocks[:at]) for at, each in signed),
         "missing thinking": _thinking(body) == "enabled" and any(each[0]["type"] != "thinking" for each in calling),

@@ -1,8 +1,15 @@
 """/v1/messages for a model at Anthropic, against a server that enforces Claude's rules and signatures."""
 
+import json
+import threading
+from http.client import HTTPConnection
+
+import pytest
+
 from tests.acceptance.model_service import Reply
 from tests.integration.anthropic_api.gateway import (
     HELLO,
+    IMAGE,
     MARKER,
     PDF,
     SEARCH,
@@ -14,6 +21,8 @@ from tests.integration.anthropic_api.gateway import (
     text,
     user,
 )
+from tests.integration.service.helpers import ok, unique
+from tests.polling import until
 from tests.servers.anthropic_service import KEY, error, events_of, stream
 from tests.servers.claude_service import CALLS
 
@@ -74,6 +83,64 @@ def test_the_usage_has_what_the_cache_read_and_wrote(client, claude, streamed):
     first, second = (ask(client, streamed=streamed, model="haiku", system=system).usage for _ in range(2))
     assert (first.input_tokens, first.cache_creation_input_tokens) == (1, 200)
     assert (second.input_tokens, second.cache_read_input_tokens) == (1, 200)
+
+
+def usage_of(tenant_client):
+    (usage,) = ok(tenant_client.get("/usage"))["items"]
+    return usage
+
+
+@pytest.mark.parametrize(
+    "compaction, counts",
+    [
+        ({"input_tokens": 5000, "cache_read_input_tokens": 100, "output_tokens": 40}, (5103, 42)),
+        ({"input_tokens": "many"}, (3, 2)),
+    ],
+)
+def test_the_recorded_usage_sums_the_iterations(server, claude, streamed, compaction, counts):
+    answer = message_with(text("Yes."))
+    events = events_of(answer)
+    iterations = [{"type": "compaction", **compaction}, {"type": "message", **answer["usage"]}]
+    answer["usage"]["iterations"] = events[-2]["usage"]["iterations"] = iterations
+    claude.script = lambda _: stream(*events) if streamed else Reply(200, answer)
+    tenant = server.client(server.new_key(unique(), "submitter"))
+    assert "compaction" in tenant.post(f"{server.url}/v1/messages", json=request(model="claude", stream=streamed)).text
+    usage = usage_of(tenant)
+    assert (usage["input_tokens"], usage["output_tokens"]) == counts
+
+
+def test_the_estimate_of_an_abandoned_call_counts_tool_calls_and_results_but_no_image(server, claude):
+    thousand_tokens = "word" * 1000
+    image = IMAGE | {"source": IMAGE["source"] | {"data": thousand_tokens}}
+    use = {"type": "tool_use", "id": "a", "name": "weather", "input": {"city": thousand_tokens}}
+    result = {"type": "tool_result", "tool_use_id": "a", "content": [text(thousand_tokens), image]}
+    messages = [user(text(thousand_tokens)), {"role": "assistant", "content": [use]}, user(result)]
+    may_answer = threading.Event()
+    claude.script = lambda _: may_answer.wait(60) and Reply(0)
+    key = server.new_key(unique(), "submitter")
+    tenant = server.client(key)
+    connection = HTTPConnection(server.url.removeprefix("http://"))
+    body = json.dumps(request(model="claude", messages=messages))
+    try:
+        connection.request("POST", "/v1/messages", body, {"x-api-key": key})
+        until(lambda: claude.requests)
+        connection.close()
+        assert 3000 < until(lambda: usage_of(tenant)["input_tokens"]) < 3100
+    finally:
+        may_answer.set()
+
+
+def test_a_paused_turn_continues_on_a_model_that_refuses_a_prefill(http, claude, streamed):
+    def send(*blocks):
+        messages = [*HELLO, {"role": "assistant", "content": list(blocks)}]
+        return http.post("/messages", json=request(model="claude", messages=messages, tools=[SEARCH], stream=streamed))
+
+    search = {"type": "server_tool_use", "id": "srvtoolu_1", "name": "web_search", "input": {"query": "Lima"}}
+    claude.script = lambda _: Reply(200, message_with(text("More."), stop_reason="pause_turn"))
+    assert "cannot continue an assistant's message" in send(text("Well,")).text
+    assert '"stop_reason":"pause_turn"' in send(text("Well,"), search).text
+    (asked,) = claude.requests
+    assert asked.body["messages"][-1]["content"] == [text("Well,"), search]
 
 
 def test_thinking_is_fitted_to_the_model_and_that_of_another_model_is_left_out(server, http, claude):

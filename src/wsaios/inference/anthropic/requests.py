@@ -90,7 +90,7 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
     except (KeyError, TypeError, AttributeError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else "a field has the wrong type"
         raise InvalidRequest(f"the parameters are not in the OpenAI chat format: {cause}") from None
-    if turns[-1]["role"] == "assistant" and rules is not None and (not rules.prefill or thinks(request, rules)):
+    if _is_prefill(turns[-1]) and rules is not None and (not rules.prefill or thinks(request, rules)):
         when = " while it thinks" if rules.prefill else ""
         raise InvalidRequest(f"{model} cannot continue an assistant's message{when}; end 'messages' with a user's")
     if demands.over_limit:
@@ -100,6 +100,13 @@ def translate(body: Mapping[str, Any], model: str, recall: Recall = lambda _: No
         last = next((turn for turn in reversed(turns) if turn["role"] == "user"), turns[-1])
         last["content"].append({"type": "text", "text": demands.instruction})
     return Translation(request | _account_fields(body), demands, conversation, binds)
+
+
+def _is_prefill(last_turn: dict[str, Any]) -> bool:
+    """Return whether the caller has begun the answer. A turn with hosted tools is one that Claude has paused."""
+    if last_turn["role"] != "assistant":
+        return False
+    return not any(block["type"].endswith(("_tool_use", "_tool_result")) for block in last_turn["content"])
 
 
 def _require_validator(model: str) -> None:

@@ -1,5 +1,6 @@
 """Translate the responses and the streams of the Messages API into those of the chat API."""
 
+from collections import Counter
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
@@ -20,6 +21,7 @@ _FINISH_REASONS: Final = {
 }
 """Any other reason is passed on, so that it is not taken for a whole answer."""
 _OF_INPUT: Final = ("prompt_tokens", "prompt_tokens_details", "cache_creation")
+_COUNTS: Final = ("input_tokens", "output_tokens", "cache_read_input_tokens", "cache_creation_input_tokens")
 
 
 class _OutputDetails(msgspec.Struct):
@@ -35,6 +37,7 @@ class _Usage(msgspec.Struct):
     cache_creation: dict[str, Any] | None = None
     speed: str | None = None
     cost: Any = None
+    iterations: Any = None
 
 
 class _Block(msgspec.Struct, omit_defaults=True):
@@ -222,9 +225,10 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
     """Return ``usage`` and the tier. Anthropic's input count leaves out what was read from or written to its cache."""
     if usage is None or usage.input_tokens is None:
         return {}
+    usage = _with_iterations(usage)
     cached = usage.cache_read_input_tokens or 0
     written = usage.cache_creation_input_tokens or 0
-    read = usage.input_tokens + cached + written
+    read = (usage.input_tokens or 0) + cached + written
     generated = usage.output_tokens or 0
     thinking = usage.output_tokens_details and usage.output_tokens_details.thinking_tokens
     counts: dict[str, Any] = {
@@ -239,6 +243,23 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
     if usage.cache_creation:
         counts["cache_creation"] = usage.cache_creation
     return {"usage": counts} | ({"service_tier": "fast" if usage.speed == "fast" else "default"} if usage.speed else {})
+
+
+def _with_iterations(usage: _Usage) -> _Usage:
+    """Return the sums over all iterations. Anthropic bills compactions and advisors, but its totals leave them out."""
+    if not usage.iterations:
+        return usage
+    try:
+        iterations = msgspec.convert(usage.iterations, list[_Usage])
+        cache_writes = sum((Counter(iteration.cache_creation) for iteration in iterations), Counter[str]())
+        totals: dict[str, Any] = {"cache_creation": dict(cache_writes | Counter(usage.cache_creation))}
+    except (msgspec.ValidationError, TypeError):
+        # Malformed counts must not spoil an answer that is paid for.
+        return usage
+    for name in _COUNTS:
+        summed = sum(getattr(iteration, name) or 0 for iteration in iterations)
+        totals[name] = max(summed, getattr(usage, name) or 0)
+    return msgspec.structs.replace(usage, **totals)
 
 
 def _input_usage(usage: _Usage | None) -> dict[str, Any]:
