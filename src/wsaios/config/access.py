@@ -74,6 +74,8 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
         period: A calendar day or month in UTC. By default a month.
         max_priority: The highest priority that it may ask for.
         request_limit: Replaces the general request limit for each of its credentials.
+        retry: Whether clients of ``/v1/messages`` are told to wait for the next `period` once `tokens` or `cost` is
+            spent. By default true for a day, and false for a month.
     """
 
     waiting: _Count | None = None
@@ -86,6 +88,12 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
     period: Literal["day", "month"] | None = None
     max_priority: Annotated[int, msgspec.Meta(ge=PRIORITY_MIN, le=PRIORITY_MAX)] | None = None
     request_limit: str | None = None
+    retry: bool | None = None
+
+    @property
+    def allows_retry(self) -> bool:
+        """The value of `retry`, or its default for the period."""
+        return self.period == "day" if self.retry is None else self.retry
 
 
 class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -141,6 +149,10 @@ def access_config(path: str, table: object) -> AccessConfig:
         request_rate(key_path(path, "request_limit"), config.request_limit)
     default = config.quotas.get(EACH, Quota())
     inherited = {tenant: _over(quota, default) for tenant, quota in config.quotas.items()}
+    for tenant, quota in config.quotas.items():
+        affected = list(inherited.values()) if tenant == EACH else [inherited[tenant]]
+        if quota.retry is not None and all(other.tokens is None and other.cost is None for other in affected):
+            raise InvalidInput(key_path(key_path(quotas, tenant), "retry"), "needs a quota of tokens or cost")
     return msgspec.structs.replace(config, quotas=inherited)
 
 

@@ -24,6 +24,15 @@ model = "anthropic:claude-haiku-4-5"
 base_url = "{url}"
 [access.quotas.poor]
 request_limit = "1/h"
+[access.quotas]
+monthly_tokens = {{ tokens = 0 }}
+monthly_cost = {{ cost = 0 }}
+monthly_with_retry = {{ tokens = 0, retry = true }}
+daily = {{ tokens = 0, period = "day" }}
+daily_without_retry = {{ tokens = 0, period = "day", retry = false }}
+no_waiting_tasks = {{ tokens = 1000, waiting = 0 }}
+unspent = {{ tokens = 1000 }}
+one_answer = {{ tokens = 5 }}
 """
 HELLO = [{"role": "user", "content": "Hello"}]
 CITY = {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}

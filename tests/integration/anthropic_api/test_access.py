@@ -8,6 +8,11 @@ from tests.integration.service.helpers import ok, unique
 from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from wsaios.config.access import access_config
+from wsaios.kernel.errors import InvalidInput
+
+RAISE = ("false", False)
+WAIT = (None, True)
 
 
 @pytest.fixture(scope="module")
@@ -61,6 +66,48 @@ def test_roles_and_request_limits_apply(server, anonymous, provider):
     assert int(second.headers["retry-after"]) > 0
 
 
+def retry_advice(response):
+    assert response.status_code == 429, response.text
+    return response.headers.get("x-should-retry"), "retry-after" in response.headers
+
+
+@pytest.mark.parametrize(
+    "tenant, advice",
+    [
+        ("monthly_tokens", RAISE),
+        ("monthly_cost", RAISE),
+        ("daily_without_retry", RAISE),
+        ("monthly_with_retry", WAIT),
+        ("daily", WAIT),
+        ("no_waiting_tasks", WAIT),
+    ],
+)
+def test_a_spent_quota_says_whether_to_wait_only_on_this_route(server, tenant, advice, streamed):
+    http = server.client(server.new_key(tenant, "submitter"), base_url=f"{server.url}/v1")
+    assert retry_advice(http.post("/messages", json=request(stream=streamed))) == advice
+    assert retry_advice(http.post("/chat/completions", json=request(stream=streamed))) == WAIT
+
+
+def test_the_request_right_after_the_one_that_spent_the_quota_is_not_retried(server, provider):
+    http = server.client(server.new_key("one_answer", "submitter"), base_url=f"{server.url}/v1")
+    ok(http.post("/messages", json=request()))
+    assert retry_advice(http.post("/messages", json=request())) == RAISE
+
+
+def test_a_providers_rate_limit_is_waited_out_under_a_monthly_quota(server, provider):
+    provider.script = lambda _: error(429, "slow down", **{"retry-after": "1"})
+    http = server.client(server.new_key("unspent", "submitter"), base_url=f"{server.url}/v1")
+    assert retry_advice(http.post("/messages", json=request(model="routed"))) == WAIT
+
+
+@pytest.mark.parametrize("tenant", ["*", "team"])
+def test_retry_is_refused_without_a_quota_that_it_applies_to(tenant):
+    with pytest.raises(InvalidInput, match="needs a quota of tokens or cost"):
+        access_config("access", {"quotas": {tenant: {"retry": False, "waiting": 5}}})
+    quotas = {"*": {"cost": 1}, "team": {"cost": 1}} | {tenant: {"retry": True}}
+    assert access_config("access", {"quotas": quotas}).quotas["team"].allows_retry
+
+
 def test_the_usage_is_the_tenants_and_another_tenant_reads_nothing(server, anonymous, provider, streamed):
     key = server.new_key(unique(), "submitter")
     body = request(messages=[{"role": "user", "content": "a secret"}], stream=streamed)
@@ -95,6 +142,8 @@ def test_a_standby_with_a_front_end_gives_the_same_answers(
             }
             answer = ask(through, streamed=streamed, model="claude")
             assert blocks_of(answer) == blocks_of(ask(client, model="claude", messages=HELLO))
+        spent = standby.client(server.new_key("monthly_cost", "submitter"), base_url=f"{standby.url}/v1")
+        assert retry_advice(spent.post("/messages", json=request(stream=True))) == RAISE
         http = standby.client(key, base_url=f"{standby.url}/v1")
         provider.script = lambda _: error(400, "too long")
         refused = http.post("/messages", json=request(stream=True))

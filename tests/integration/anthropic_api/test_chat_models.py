@@ -178,6 +178,23 @@ def test_tool_calls_whose_pieces_alternate_become_blocks_that_follow_each_other(
     assert [event["index"] for event in of_blocks] == sorted(event["index"] for event in of_blocks)
 
 
+@pytest.mark.parametrize("arguments", ['{"city": "Li', '{"city": "Lima"}{"city": "Oslo"}', '["Lima"]'])
+def test_a_streamed_call_that_is_not_json_arrives_as_one_to_reject(client, http, provider, arguments):
+    answer_with(provider, {"tool_calls": [call(0, arguments, "a"), call(1, '{"city": "Oslo"}', "b")]}, "tool_calls")
+    message = ask(client, streamed=True, tools=[WEATHER])
+    assert [block.input for block in message.content] == [{"INVALID_JSON": arguments}, {"city": "Oslo"}]
+    assert message.stop_reason == "tool_use"
+    assert http.post("/messages", json=request(tools=[WEATHER])).status_code == 502
+
+
+@pytest.mark.parametrize("required", [[], ["INVALID_JSON"], True])
+def test_a_call_that_is_not_json_is_an_error_if_its_tool_might_run(http, provider, required):
+    answer_with(provider, {"tool_calls": [call(0, '{"city": "Li', "a")]}, "tool_calls")
+    tool = WEATHER | {"input_schema": CITY | {"required": required}}
+    received = events_in(http.post("/messages", json=request(stream=True, tools=[tool])))
+    assert [event["type"] for event in received] == ["message_start", "error"]
+
+
 def test_a_call_that_was_cut_off_is_no_tool_use(client, provider, streamed):
     answer_with(provider, {"content": "Well.", "tool_calls": [call(0, '{"city": "Li', "a")]}, "length")
     message = ask(client, streamed=streamed)

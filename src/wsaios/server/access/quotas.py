@@ -18,6 +18,8 @@ from wsaios.scheduler.api.requests import A, Flush, GetUsage, OverviewOf, Respon
 from wsaios.server.access.meter import BYTES, RUNS, TASKS, Measurement, Meter, Reservation
 
 R = TypeVar("R")
+PER_PERIOD: Final = ("tokens", "cost")
+"""The quotas that stay spent until their period ends."""
 _PAGE: Final = 10_000
 _NONE: Final = Quota()
 _REFRESH_S: Final = 0.05
@@ -104,6 +106,15 @@ class Quotas:
         for unit, meter in self._meters_of(tenant).items():
             if unit not in {TASKS, RUNS}:
                 await meter.reserve(0)
+
+    async def is_spent(self, tenant: str) -> bool:
+        """Measure whether the tenant has used up its tokens or its cost, without relying on an earlier estimate."""
+        for unit in PER_PERIOD:
+            if (most := getattr(self.of(tenant), unit)) is not None:
+                used, _ = await self._used(tenant, unit)
+                if used >= most:
+                    return True
+        return False
 
     async def check_child(self, tenant: str, depth: int) -> None:
         """Raise `QuotaExceeded` if the tenant may not start a child run at this depth, from 1.

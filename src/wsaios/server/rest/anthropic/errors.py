@@ -47,6 +47,14 @@ def error_response(error: Exception) -> Response:
     return translated_error(openai_errors.error_response(error))
 
 
+def without_retry(response: Response) -> Response:
+    """Change an error response so that clients raise at once, and return it."""
+    response.headers["x-should-retry"] = "false"
+    # opencode ignores that header, and sleeps for as long as this one says.
+    del response.headers["retry-after"]
+    return response
+
+
 def translated_error(response: Response) -> Response:
     """Return an error response of the chat API in Anthropic's form, with the same status, message and headers."""
     try:

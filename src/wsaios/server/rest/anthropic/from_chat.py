@@ -1,6 +1,6 @@
 """Build a message of the Messages API, and the events of its stream, from a chat response or its chunks."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -25,6 +25,8 @@ _STOP_REASONS: Final = {
 _THINKING_FIELDS: Final = ("reasoning_content", "reasoning")
 _MATCHED_STOP_FIELDS: Final = ("stop_reason", "matched_stop")
 """Where vLLM and SGLang name the stop sequence that ended an answer. Chat itself has no such field."""
+_INVALID_JSON: Final = "INVALID_JSON"
+"""The only argument of a call that was not a JSON object. It holds what the model wrote."""
 
 
 @dataclass
@@ -35,7 +37,7 @@ class _ToolCall:
 
 
 class TranslatedAnswer:
-    """One answer of a chat model. `unique` goes into its ids. Its methods raise `UnusableAnswer`.
+    """The answer to one chat `request`. `unique` goes into its ids. Its methods raise `UnusableAnswer`.
 
     Tool calls are held until the end, because their pieces may alternate, and blocks must follow each other.
     `on_end` gets the message's stop reason.
@@ -44,19 +46,21 @@ class TranslatedAnswer:
         message: The whole message, after `end`.
     """
 
-    def __init__(self, model: str, unique: str, stop_sequences: Sequence[str], on_end: Callable[[str], None]) -> None:
+    def __init__(self, request: dict[str, Any], unique: str, on_end: Callable[[str], None], *, streamed: bool) -> None:
         self.message: dict[str, Any] = {
             "id": f"msg_{unique}",
             "type": "message",
             "role": "assistant",
-            "model": model,
+            "model": request["model"],
             "content": [],
             "stop_reason": None,
             "stop_sequence": None,
             "usage": _usage_of({}),
         }
         self._unique = unique
-        self._stop_sequences = stop_sequences
+        self._stop_sequences = request.get("stop", ())
+        self._schemas = {tool["function"]["name"]: tool["function"]["parameters"] for tool in request.get("tools", ())}
+        self._streamed = streamed
         self._on_end = on_end
         self._events = [start_event(self.message)]
         self._new_parts = NewParts()
@@ -176,12 +180,23 @@ class TranslatedAnswer:
         try:
             arguments = msgspec.json.decode(text, type=dict)
         except (msgspec.MsgspecError, RecursionError):
-            if is_whole:
+            if not is_whole:
+                return
+            # Clients retry the status 502 of a whole answer, but an error in a stream ends an agent's run.
+            if not (self._streamed and self._requires_arguments(call.name)):
                 raise UnusableAnswer(f"the arguments for the tool {call.name!r:.80} are not a JSON object") from None
-            return
+            arguments = {_INVALID_JSON: text}
         block = {"type": "tool_use", "id": call.id, "name": call.name, "input": arguments}
         self._events += block_events(len(self.message["content"]), block)
         self.message["content"].append(block)
+
+    def _requires_arguments(self, tool_name: str) -> bool:
+        """Return whether a client must reject a call with only `_INVALID_JSON`.
+
+        ``additionalProperties: false`` is not enough: many clients drop unknown arguments, and then run the tool.
+        """
+        required = self._schemas.get(tool_name, {}).get("required")
+        return isinstance(required, list) and any(name != _INVALID_JSON for name in required)
 
 
 def _usage_of(usage: dict[str, Any]) -> dict[str, int]:

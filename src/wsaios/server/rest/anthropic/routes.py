@@ -11,16 +11,18 @@ from starlette.responses import Response
 
 from wsaios.inference.formats.requests import CHAT
 from wsaios.inference.formats.responses_api.fields import required, untranslatable
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, QuotaExceeded
 from wsaios.kernel.ports.model import UnusableAnswer
 from wsaios.server.access.identity import Role
+from wsaios.server.access.quotas import PER_PERIOD
 from wsaios.server.rest import event_stream
-from wsaios.server.rest.anthropic.errors import AnthropicError, error_response, translated_error
+from wsaios.server.rest.anthropic.errors import AnthropicError, error_response, translated_error, without_retry
 from wsaios.server.rest.anthropic.from_chat import TranslatedAnswer
 from wsaios.server.rest.anthropic.native_answer import NativeAnswer
 from wsaios.server.rest.anthropic.stream_format import Answer, MessagesFormat
 from wsaios.server.rest.anthropic.to_chat import ChatRequest, chat_request
 from wsaios.server.rest.anthropic.token_estimate import estimate_request
+from wsaios.server.rest.online_calls import OnlineCall
 from wsaios.server.rest.openai.errors import Refusal
 from wsaios.server.rest.openai.models import handler_of
 from wsaios.server.rest.openai.online import answer_online, checked_call
@@ -60,11 +62,9 @@ async def anthropic_create_message(call: Call, body: dict[str, Any]) -> Response
         answer = NativeAnswer(body["model"])
     else:
         on_end = partial(_log_ignored_tool_choice, call, body["model"], request.body.get("tool_choice", "auto"))
-        answer = TranslatedAnswer(body["model"], secrets.token_hex(12), request.body.get("stop", ()), on_end)
-    response = await answer_online(call, online, MessagesFormat(answer))
-    if response.status_code != HTTPStatus.OK:
-        return translated_error(response)
-    if online.streamed:
+        answer = TranslatedAnswer(request.body, secrets.token_hex(12), on_end, streamed=online.streamed)
+    response = await _run(call, online, answer)
+    if online.streamed or response.status_code != HTTPStatus.OK:
         return response
     try:
         answer.add(msgspec.json.decode(response.body))
@@ -84,6 +84,26 @@ def serves(request: Request) -> bool:
     """Return whether a request's path is /v1/messages or below it, whether or not it has a route."""
     path: str = request.scope["path"]
     return f"{path}/".removeprefix(request.scope.get("root_path", "")).startswith(f"{PREFIX}/messages/")
+
+
+async def _run(call: Call, online: OnlineCall, answer: Answer) -> Response:
+    """Return the chat's response, or an error in Anthropic's form that says whether to wait for a spent quota."""
+    quotas = call.guard.quotas
+    tenant = call.identity.tenant
+    may_retry = quotas.of(tenant).allows_retry
+    try:
+        response = await answer_online(call, online, MessagesFormat(answer))
+    except QuotaExceeded as error:
+        if may_retry or error.quota not in PER_PERIOD:
+            raise
+        return without_retry(error_response(error))
+    if response.status_code == HTTPStatus.OK:
+        return response
+    refusal = translated_error(response)
+    # A refusal by the leading service or by the scheduler has no field that names the quota.
+    if refusal.status_code == HTTPStatus.TOO_MANY_REQUESTS and not may_retry and await quotas.is_spent(tenant):
+        return without_retry(refusal)
+    return refusal
 
 
 def _translated(call: Call, body: dict[str, Any]) -> ChatRequest:
