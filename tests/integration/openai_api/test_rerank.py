@@ -104,6 +104,14 @@ def usage_of(rest):
     return row["calls"], row["input_tokens"], row["output_tokens"]
 
 
+def test_the_path_of_coheres_second_version_is_the_same_route(server, gateway, rest):
+    body = {"model": "vllm", **BODY}
+    assert order(gateway.post("/v2/rerank", json=body)) == order(rank(gateway))
+    assert usage_of(rest) == (2, 2 * RANK_TOKENS, 0)
+    assert server.client(None, base_url=server.url).post("/v2/rerank", json=body).status_code == 401
+    assert gateway.get("/v2/rerank").json()["error"]["type"] == "invalid_request_error"
+
+
 def batch_line(url, body):
     return {"custom_id": "a", "method": "POST", "url": url, "body": {"model": "vllm", **body}}
 

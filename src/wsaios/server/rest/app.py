@@ -71,7 +71,7 @@ ROUTES: Final = (
     waiting_steps.routes,
     *openai_api.OTHER_ROUTES,
 )
-"""The routes under /api/v1 and /v1. They are matched in this order, so the busiest come first."""
+"""The routes under /api/v1, /v1 and /v2. They are matched in this order, so the busiest come first."""
 _NO_ROUTE: Final = (404, 405)
 
 
@@ -141,7 +141,9 @@ def build_app(
 
 def _untraced(scope: Scope) -> bool:
     """Leave out probes, scrapes and static files, and the Python client, which sends its span with each submission."""
-    return "/v1/" not in scope["path"] or scope["path"].endswith(http_frames.PATH)
+    path: str = scope["path"]
+    is_api = "/v1/" in path or path.endswith(openai_api.RERANK_V2)
+    return not is_api or path.endswith(http_frames.PATH)
 
 
 async def _answer_error(request: Request, error: Exception) -> Response:

@@ -8,13 +8,14 @@ from wsaios.server.rest.openai import batches, files, models, online
 from wsaios.server.rest.openai.errors import error_response
 from wsaios.server.rest.openai.routing import PREFIX
 
-__all__ = ["ONLINE_ROUTES", "OTHER_ROUTES", "error_response", "serves"]
+__all__ = ["ONLINE_ROUTES", "OTHER_ROUTES", "RERANK_V2", "error_response", "serves"]
 
 ONLINE_ROUTES: Final = online.routes
-OTHER_ROUTES: Final = (models.routes, files.routes, batches.routes)
+OTHER_ROUTES: Final = (models.routes, files.routes, batches.routes, online.v2_routes)
+RERANK_V2: Final = "/v2/rerank"
 
 
 def serves(request: Request) -> bool:
-    """Return whether a request's path is under /v1, whether or not it has a route."""
-    path: str = request.scope["path"]
-    return path.removeprefix(request.scope.get("root_path", "")).startswith(f"{PREFIX}/")
+    """Return whether a request's path is /v2/rerank or under /v1, whether or not it has a route."""
+    path: str = request.scope["path"].removeprefix(request.scope.get("root_path", ""))
+    return path == RERANK_V2 or path.startswith(f"{PREFIX}/")

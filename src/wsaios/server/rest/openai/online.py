@@ -29,6 +29,7 @@ from wsaios.server.rest.openai.stream_formats import ChatFormat, ResponsesFormat
 from wsaios.server.rest.routing import Call, drop_tracebacks, shutdown_error
 
 routes: Final = openai_routes()
+v2_routes: Final = openai_routes("/v2")
 _JSON: Final = "application/json"
 _PRODUCES: Final = {_JSON: dict[str, Any]}
 _MAX_INPUTS: Final = 2048
@@ -64,6 +65,12 @@ async def openai_create_embeddings(call: Call, body: dict[str, Any]) -> Response
 @routes.add("POST", "/rerank", Role.SUBMITTER, model_request=True, produces=_PRODUCES)
 async def openai_rerank(call: Call, body: dict[str, Any]) -> Response:
     """Rank documents by their relevance to a query, on a server that has this route."""
+    return await _answer(call, RERANK, body)
+
+
+@v2_routes.add("POST", "/rerank", Role.SUBMITTER, model_request=True, produces=_PRODUCES)
+async def openai_rerank_v2(call: Call, body: dict[str, Any]) -> Response:
+    """Rank documents as /v1/rerank does. Cohere's current client calls this path."""
     return await _answer(call, RERANK, body)
 
 
