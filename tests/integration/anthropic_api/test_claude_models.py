@@ -138,9 +138,9 @@ def test_a_paused_turn_continues_on_a_model_that_refuses_a_prefill(http, claude,
     search = {"type": "server_tool_use", "id": "srvtoolu_1", "name": "web_search", "input": {"query": "Lima"}}
     claude.script = lambda _: Reply(200, message_with(text("More."), stop_reason="pause_turn"))
     assert "cannot continue an assistant's message" in send(text("Well,")).text
-    assert '"stop_reason":"pause_turn"' in send(text("Well,"), search).text
+    assert '"stop_reason":"pause_turn"' in send(text("Well,", **MARKER), search).text
     (asked,) = claude.requests
-    assert asked.body["messages"][-1]["content"] == [text("Well,"), search]
+    assert asked.body["messages"][-1]["content"] == [text("Well,", **MARKER), search]
 
 
 def test_thinking_is_fitted_to_the_model_and_that_of_another_model_is_left_out(server, http, claude):
