@@ -15,7 +15,8 @@ from tools.config_variables import VARIABLES
 from wsaios.cli.root import app
 
 TOML = [block for page in documents() for block in blocks(page) if block.language == "toml"]
-EXAMPLES = [block for block in TOML if re.search(r"^\[(?!project)", block.text, re.MULTILINE)]
+OURS = [block for block in TOML if block.file != ".codex/config.toml"]
+EXAMPLES = [block for block in OURS if re.search(r"^\[(?!project)", block.text, re.MULTILINE)]
 
 
 @pytest.fixture(scope="module")
