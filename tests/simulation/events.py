@@ -76,7 +76,7 @@ _WAYS_TO_RECEIVE = (race_two_events, race_two_events, race_a_sleep, race_inside_
 
 
 class Conversations(Rig):
-    """One history. Each task has a handler of its own, because a handler's unread events are logged only once."""
+    """One history. Each task has a handler of its own."""
 
     def __init__(self, seed):
         self.rng = Random(seed)

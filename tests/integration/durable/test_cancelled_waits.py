@@ -205,7 +205,7 @@ async def test_an_event_of_a_wait_that_the_function_leaves_behind_is_logged(sche
     assert "['upload']" in await eventually(log_reader(capfd), lambda log: UNREAD in log)
 
 
-async def test_unread_events_are_named_once_for_each_handler_and_only_after_a_success(scheduler, capfd):
+async def test_unread_events_are_named_for_each_task_and_only_after_a_success(scheduler, capfd):
     async def approve(context: Context):
         if not await context.wait_for("approval"):
             raise ValueError("denied")
@@ -221,10 +221,11 @@ async def test_unread_events_are_named_once_for_each_handler_and_only_after_a_su
         await (await submit_with(scheduler, "failing", ("approval", False), *unread)).result(LIMIT_S)
     read_log = log_reader(capfd)
     for _ in range(2):
-        await (await submit_with(scheduler, "hasty", *unread)).result(LIMIT_S)
-        await eventually(read_log, lambda log: UNREAD in log)
+        task = await submit_with(scheduler, "hasty", *unread)
+        await task.result(LIMIT_S)
+        await eventually(read_log, lambda log, task=task: task.id in log)
     await (await submit_with(scheduler, "plain", ("late", 1))).result(LIMIT_S)
     log = await eventually(read_log, lambda log: "['late']" in log)
-    hasty, plain = [line for line in log.splitlines() if UNREAD in line]
+    _, hasty, plain = [line for line in log.splitlines() if UNREAD in line]
     assert ("hasty" in hasty, "['approval', 'aproval', 'zoo/ö']" in hasty, "plain" in plain) == (True, True, True)
     assert "secret" not in log
