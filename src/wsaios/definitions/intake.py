@@ -24,6 +24,8 @@ def intake_task(
     arguments: bytes,
     options: Mapping[str, Any],
     defaults: dict[str, Any] | None = None,
+    *,
+    fits_caller: bool = False,
 ) -> IntakeTask:
     """Build the intake record for a call, validating all that does not depend on the handler.
 
@@ -35,7 +37,8 @@ def intake_task(
     new = NewTask(check_name("handler", handler), arguments)
     # Keep delays relative: they are measured on the server's clock, which may differ from this one.
     calls.choose(new, options, 0)
-    return IntakeTask(new, tuple(option for option in _TRACKED_OPTIONS if options.get(option) is not None), defaults)
+    given = tuple(option for option in _TRACKED_OPTIONS if options.get(option) is not None)
+    return IntakeTask(new, given, defaults, fits_caller)
 
 
 def intake_from_task(new: NewTask) -> IntakeTask:
@@ -76,6 +79,7 @@ def task_from_intake(record: IntakeTask, spec: HandlerSpec | None, max_payload_b
     for option, value in defaults.items():
         if option not in record.given and not (option == "delay_s" and "run_at" in record.given):
             set_option(new, option, value, at_us)
-    if spec is not None and (spec.required or spec.accepts is not None):
+    # The caller may have been deployed before the workers. Its task is already acknowledged, so it waits for them.
+    if spec is not None and not record.fits_caller and (spec.required or spec.accepts is not None):
         check_names(_NAMES.decode(new.payload), spec)
     return new

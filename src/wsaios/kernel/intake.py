@@ -26,12 +26,14 @@ class IntakeTask(msgspec.Struct, frozen=True, array_like=True):
     """A submitted task without its id.
 
     `given` names the options that the caller set; the others come from the handler. If it includes `delay_s`, the
-    task's `due_us` is relative to the time at which the task was enqueued. `defaults` are as in `SubmitOne`.
+    task's `due_us` is relative to the time at which the task was enqueued. `defaults` and `fits_caller` are as in
+    `SubmitOne`.
     """
 
     task: NewTask
     given: tuple[str, ...] = ()
     defaults: dict[str, Any] | None = None
+    fits_caller: bool = False
 
     def due_us(self, at_us: int) -> int | None:
         """Return the earliest start time of the task if it was enqueued at `at_us`, or None if it has none."""

@@ -6,6 +6,7 @@ import time
 import pytest
 
 import wsaios
+from tests.integration.copies.helpers import Site
 from tests.polling import until
 from tests.servers.wsaios_copy import TIMEOUT_S
 from wsaios.bootstrap.ledgers import live_owner
@@ -115,3 +116,24 @@ async def test_the_defaults_of_a_running_scheduler_override_those_of_the_client(
         task = await client.enqueue(remind, 1)
         await task.result(timeout_s=TIMEOUT_S)
         assert (await task.status()).priority == 2
+
+
+@pytest.mark.slow
+def test_enqueued_arguments_wait_on_postgres_for_a_worker_that_takes_them(postgres, tmp_path):
+    def bill(account, currency="EUR"): ...
+
+    with Site(tmp_path, postgres.fresh()) as site:
+        wsaios.Scheduler(site.url).add_handler("bill", bill)
+        (site.folder / "billing.py").write_text(APPLICATION)
+        client = site.client
+        old = start(site, "old")
+        early = client.with_options(order_key="a").enqueue(bill, 1, currency="CHF")
+        behind = client.submit("bill", {"customer": 1}, order_key="a")
+        old.wait_for(f"the first such task is {early.id}")
+        assert "has a version of 'bill'" in client.why(early).detail
+        assert early.id in client.overview().lacking[0]
+        until(lambda: client.why(behind).task_ahead == early.id)
+        with pytest.raises(TaskFailed, match="customer"):
+            site.run("bill", {"account": 1})
+        start(site, "new")
+        assert [task.result(timeout_s=TIMEOUT_S) for task in (early, behind)] == ["CHF", "old"]

@@ -38,7 +38,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
-from wsaios.sdk.function_calls import HANDLER_DEFAULTS
+from wsaios.sdk.function_calls import FITS_CALLER, HANDLER_DEFAULTS
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
@@ -203,10 +203,13 @@ class AsyncClient(Operations, AsyncCalls):
         """
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         defaults = options.pop(HANDLER_DEFAULTS, None)
+        fits_caller = options.pop(FITS_CALLER, False)
         refuse_own_order_key(options, defaults)
         name = check_name("handler", handler)
         hints = encode_hints(arguments)
-        request = requests.SubmitOne(name, data, plain(options), self._token(), defaults=defaults, hints=hints)
+        request = requests.SubmitOne(
+            name, data, plain(options), self._token(), defaults=defaults, hints=hints, fits_caller=fits_caller
+        )
         task = Task(self, await self._transport.ask(request))
         await self._warn_if_unowned()
         return task
@@ -214,7 +217,7 @@ class AsyncClient(Operations, AsyncCalls):
     def _submit_call(
         self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
     ) -> Coroutine[Any, Any, Task]:
-        return self.submit(name, arguments, **options)
+        return self.submit(name, arguments, **{**options, FITS_CALLER: True})
 
     @watched
     async def submit_many(
@@ -460,7 +463,7 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._loop_thread)
 
     def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> BlockingTask:
-        return self.submit(name, arguments, **options)
+        return self.submit(name, arguments, **{**options, FITS_CALLER: True})
 
     def submit_many(
         self,

@@ -293,7 +293,14 @@ class PostgresClient:
         await self._link.close()
 
     async def _submit(self, request: SubmitOne) -> int:
-        task = intake_task(self._calls, request.handler, request.arguments, request.options, request.defaults)
+        task = intake_task(
+            self._calls,
+            request.handler,
+            request.arguments,
+            request.options,
+            request.defaults,
+            fits_caller=request.fits_caller,
+        )
         task.task.hints = request.hints
         if not self._takes_order_keys and names_order_key(task):
             await self._with_ledger(partial(self._retry, self._require_order_keys))
