@@ -125,6 +125,9 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
             set it.
         context_window: The tokens of prompt and answer that ``/v1/models`` shows as the model's limit. By default what
             its servers list. WSAIOS does not enforce it.
+        outage_timeout_s: For this long after its first outage, overload or account error, a call uses no attempt for
+            such errors. At most six days. Gateway requests, at-most-once tasks and batches that no other work has
+            started keep their own rules.
     """
 
     backend: str = OPENAI
@@ -164,6 +167,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
     family: _Name | None = None
     api_key_command: tuple[str, ...] | None = None
     context_window: Annotated[int, msgspec.Meta(ge=1, le=10**9)] | None = None
+    # An idempotency key lasts for seven days. A record that is read again after a longer wait would get a second task.
+    outage_timeout_s: Annotated[float, msgspec.Meta(gt=0, le=6 * 86_400)] | None = None
 
 
 class PoolConfig(msgspec.Struct, frozen=True):

@@ -3,6 +3,7 @@
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.batch_definition import OPENAI_JOB, definition_of
 from wsaios.kernel.states import State
 from wsaios.kernel.task import MODEL, Batch
@@ -29,27 +30,42 @@ class OutageWait(NamedTuple):
         batch_s: How long its batch is held before it stops. None if no batch is held.
         until_window_ends: The batch does not stop after `batch_s`. Its model is probed, and the wait begins again.
         no_route_s: How long a proxy's status 404 counts as an outage, and not as a wrong address.
+        model_s: How long the task is retried by itself under its model's setting, also after an overload or an account
+            error. This takes the place of `task_s`, and comes before `batch_s`.
     """
 
     task_s: float = 0.0
     batch_s: float | None = None
     until_window_ends: bool = False
     no_route_s: float = 0.0
+    model_s: float = 0.0
 
 
 def outage_wait(
-    handler: str, batch: Batch | None, submitter: Submitter = Submitter.OTHER, *, model_has_answered: bool = False
+    handler: str,
+    batch: Batch | None,
+    submitter: Submitter = Submitter.OTHER,
+    *,
+    model_has_answered: bool = False,
+    model_timeout_s: float | None = None,
 ) -> OutageWait:
-    """Return how long a task waits. `model_has_answered` says whether this scheduler has had an answer from it."""
+    """Return how long a task waits.
+
+    `model_has_answered` says whether this scheduler has had an answer from its model, and `model_timeout_s` is that
+    model's `outage_timeout_s`.
+    """
     task_s = 0.0
     if handler.startswith(MODEL) and submitter is Submitter.DURABLE_FUNCTION:
         task_s = CALL_OUTAGE_S
     elif handler.startswith(MODEL) and submitter is Submitter.UNATTENDED_STEP:
         task_s = STEP_OUTAGE_S
     if batch is None:
-        return OutageWait(task_s)
+        return OutageWait(model_s=model_timeout_s) if model_timeout_s else OutageWait(task_s)
     definition = definition_of(batch.meta)
     batch_s = definition.outage_timeout_s if definition.holds(handler) else None
+    # The batch of a `call_many` or of a workflow step has a lineage. A user's own batch has none.
+    if model_timeout_s and LINEAGE in batch.meta and not definition.provider_batch:
+        return OutageWait(batch_s=batch_s, model_s=model_timeout_s)
     if OPENAI_JOB not in batch.meta:
         return OutageWait(task_s, batch_s)
     # A job of the OpenAI API has no option for outages. Only an answer to one of its lines shows that its URL is right.

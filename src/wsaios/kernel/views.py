@@ -334,6 +334,7 @@ class Overview(msgspec.Struct, frozen=True):
         blocking: The handlers in `overdue` whose calls keep other tasks from starting.
         awaiting_workers: The labels and resources that tasks are waiting for, because no live worker has them.
         cancelled_threads: By handler, the task id of each thread that holds a slot after a cancellation or a pause.
+        failing_models: By handler, what is wrong with each model whose latest calls all failed, or whose calls wait.
     """
 
     live: dict[str, int]
@@ -348,6 +349,7 @@ class Overview(msgspec.Struct, frozen=True):
     blocking: list[str] = []
     awaiting_workers: list[str] = []
     cancelled_threads: dict[str, list[str]] = {}
+    failing_models: dict[str, str] = {}
 
 
 def about(seconds: float) -> str:

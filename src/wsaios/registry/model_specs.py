@@ -21,12 +21,14 @@ class ModelSpecs:
 
     Attributes:
         offers: The latest spec that workers gave for each model that is not registered here.
+        offered_timeouts_s: The `outage_timeout_s` that workers gave for each model. The scheduler's own overrides it.
         serves_online: Whether models keep calls free for online calls.
     """
 
     def __init__(self, models: Models) -> None:
         self._models = models
         self.offers: dict[str, HandlerSpec] = {}
+        self.offered_timeouts_s: dict[str, float | None] = {}
         self.serves_online = False
 
     def completed(self, spec: HandlerSpec) -> HandlerSpec:
@@ -45,6 +47,7 @@ class ModelSpecs:
             spec = replace(spec, reserved_share=_share(offer, config) if self.serves_online else 0.0)
         else:
             return spec
+        spec = replace(spec, outage_timeout_s=config.outage_timeout_s or self.offered_timeouts_s.get(spec.name))
         is_batched = kind_of(spec) is EMBEDDING_MODEL
         spec = replace(spec, limits_requests=is_batched and config.backend in ON_SERVER and config.running is not None)
         return replace(

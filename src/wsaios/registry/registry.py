@@ -216,6 +216,9 @@ class Registry:
             return offered
         if offered.model is not None:
             offered = replace(offered, model=replace(offered.model, batch_api=False))
+        if self._model_specs.offered_timeouts_s.get(offered.name) != offered.outage_timeout_s:
+            self._model_specs.offered_timeouts_s[offered.name] = offered.outage_timeout_s
+            self.refresh_models()
         if (model := self.models.served.get(offered.name.removeprefix(MODEL))) is not None:
             model.limits.announce(announced_in(offered))
             if offered.fingerprints and self.specs[offered.name].lane in self.remote:

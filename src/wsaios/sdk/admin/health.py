@@ -49,6 +49,9 @@ _OVERDUE_REMEDY: Final = (
     "a thread cannot be interrupted, and keeps its key and limits: restart its process, "
     "and give the function's own requests a timeout or run it in a process lane"
 )
+_MODEL_REMEDY: Final = (
+    "check the provider, the key and the request; calls wait for a provider if the model has outage_timeout_s"
+)
 _SYNCS: Final = 15
 _MAX_SOURCES: Final = 1000
 _PACKAGES: Final = ("apsw", "msgspec", "uvloop", "numpy", "tokenizers")
@@ -265,6 +268,7 @@ def _hints(url: str, overview: Overview | None) -> list[Problem]:
     remedy = "start such a worker, or cancel the tasks"
     waiting = [Problem(f"tasks wait for a worker: {lack}", remedy) for lack in overview.awaiting_workers]
     failing = _failing_workers(url) if overview.owned else []
+    failing += [Problem(f"{model}: {what}", _MODEL_REMEDY) for model, what in overview.failing_models.items()]
     return [*overdue, *_cancelled_threads(overview), *failing, *waiting, *_paused(overview), *_skipping_triggers(url)]
 
 

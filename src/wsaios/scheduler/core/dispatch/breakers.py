@@ -180,7 +180,14 @@ class Breakers:
     def wait_of(self, shard: Shard, submitter: Submitter = Submitter.OTHER) -> OutageWait:
         """Return how long a task of this shard waits for its provider. `batch_s` is None unless a breaker applies."""
         batch = self._table.batches.get(shard.batch)
-        return outage_wait(shard.handler, batch, submitter, model_has_answered=shard.handler in self.answered_us)
+        spec = self._table.executor.handlers.get(shard.handler)
+        return outage_wait(
+            shard.handler,
+            batch,
+            submitter,
+            model_has_answered=shard.handler in self.answered_us,
+            model_timeout_s=None if spec is None else spec.outage_timeout_s,
+        )
 
     def is_screening(self, shard: Shard) -> bool:
         """Return whether a shard is of a job whose rows keep failing, although its model has passed a check."""

@@ -9,6 +9,7 @@ from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.retry import OVERLOADS_AN_ATTEMPT, refusal_counts, refused_wait_s, wait_us
 from wsaios.kernel.task import Failure, Flag, Outcome, Shard, Task
 from wsaios.scheduler.core.dispatch.breakers import Breakers, ProviderFault
+from wsaios.scheduler.core.dispatch.failing_models import FailingModels
 from wsaios.scheduler.core.dispatch.first_rows import FirstRows
 from wsaios.scheduler.core.dispatch.probes import Probes
 from wsaios.scheduler.core.dispatch.stops import Stops
@@ -27,6 +28,7 @@ class ProviderFailures:
 
     Attributes:
         probes: A probe takes a slot, so `LaneFiller` starts it and `Reports` passes on its outcome.
+        models: The failures of each model, whatever work has called it.
         answered_us: By handler, when its model last gave an answer.
         rate_limits: By batch, the message of its latest failed call, if that was a rate limit.
         again_us: When `run` has to be called again, if no event arrives.
@@ -40,6 +42,7 @@ class ProviderFailures:
         self._first_rows = FirstRows(table, stops)
         self.probes = Probes(table, stops, self._first_rows, replay)
         self._breakers = Breakers(table, stops, self.probes, paused)
+        self.models = FailingModels(table)
         self.answered_us = self._breakers.answered_us
         self.rate_limits: dict[int, str] = {}
         self.again_us: int | None = None
@@ -71,6 +74,8 @@ class ProviderFailures:
 
     def record_success(self, task: Task) -> None:
         """Record that a running task's call has succeeded."""
+        if self.models.series:
+            self.models.succeeded(task)
         if self._breakers.active:
             self._breakers.answered(task, succeeded=True)
         if self.probes.series:
@@ -78,10 +83,16 @@ class ProviderFailures:
 
     def record_failure(self, task: Task, report: Ended, failure: Failure, *, at_most_once: bool) -> bool:
         """Record that a running task's call has failed. Return True if it waits for the provider with its batch."""
+        waits_alone = not at_most_once and self._model_wait_left_s(task, report) > 0
+        self.models.failed(task, report, failure, waits=waits_alone)
         if task.body.flags & Flag.TRANSIENT:
             # The caller of a gateway request needs the error at once, and an open breaker would hold the next.
             return False
         self._note_rate_limit(task, report.cause, failure)
+        if waits_alone:
+            # No breaker is told, because a bad input that became its probe would hold up all other calls.
+            task.body.outage_us = task.body.outage_us or self._table.now_us
+            return False
         if report.cause in _PROVIDER_CAUSES:
             fault = ProviderFault(report.cause, failure, certain=report.budget_spent, no_route=report.no_route)
             alone = report.verdict != Verdict.FAILED_TOGETHER
@@ -103,6 +114,27 @@ class ProviderFailures:
             # Drop the entries of finished batches.
             self.rate_limits = {known: text for known, text in self.rate_limits.items() if known in self._table.batches}
             self.rate_limits[batch] = failure.message
+
+    def _model_wait_left_s(self, task: Task, report: Ended) -> float:
+        """Return what is left of the model's `outage_timeout_s` for a failed call; 0 if that does not cover it."""
+        body = task.body
+        is_provider_fault = report.cause in _PROVIDER_CAUSES or report.cause == Cause.OVERLOAD or report.budget_spent
+        if not is_provider_fault or body.flags & Flag.TRANSIENT:
+            return 0.0
+        now_us = self._table.now_us
+        wait = self._breakers.wait_of(self._table.shards[task.shard])
+        until_us = (body.outage_us or now_us) + wait_us(wait.model_s)
+        if body.deadline_us is not None:
+            until_us = min(until_us, body.deadline_us)
+        return max(0, until_us - now_us) / 1e6
+
+    def model_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
+        """Return the delay before the next call of a task that waits under its model's setting, or else None."""
+        left_s = self._model_wait_left_s(task, report)
+        # A micro-batch that has failed as a whole is split first, since one row may be the cause. That uses no attempt.
+        if not left_s or report.verdict == Verdict.FAILED_TOGETHER:
+            return None
+        return min(refused_wait_s(report.retry_after_s, task.fence, rng), left_s)
 
     def retry_delay_s(self, task: Task, report: Ended, rng: Rng) -> float | None:
         """Return the delay before the next call of a task that waits out an outage by itself, or else None."""

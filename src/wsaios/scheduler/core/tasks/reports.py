@@ -295,10 +295,13 @@ class Reports:
             return report.retry_after_s, f"the handler asked to be called again: {failure.message}"
         if options.at_most_once:
             return None
-        if (delay_s := self._provider_failures.retry_delay_s(task, report, self._jitter)) is not None:
+        if (delay_s := self._provider_failures.model_delay_s(task, report, self._jitter)) is not None:
+            return delay_s, f"the provider of {self._table.shards[task.shard].handler} failed: {failure}"
+        delay_s = self._provider_failures.retry_delay_s(task, report, self._jitter)
+        if delay_s is None and report.verdict == Verdict.FAILED and excused:
+            delay_s = MIN_REFUSED_WAIT_S
+        if delay_s is not None:
             return delay_s, f"the provider failed: {failure}"
-        if report.verdict == Verdict.FAILED and excused:
-            return MIN_REFUSED_WAIT_S, f"the provider failed: {failure}"
         if report.verdict == Verdict.REFUSED and not self._provider_failures.refusal_uses_attempt(task, report):
             wait_s = refused_wait_s(report.retry_after_s, task.fence, self._jitter)
             return wait_s, f"a service was overloaded: {failure.message}"

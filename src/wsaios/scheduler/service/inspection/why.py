@@ -19,6 +19,7 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.inspection import explain, explain_start, explain_steps
 from wsaios.scheduler.service.inspection.explain import Blocker
+from wsaios.scheduler.service.inspection.explain_models import awaited_provider
 from wsaios.scheduler.service.inspection.explain_order import why_in_queue
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
@@ -61,6 +62,8 @@ class WhyExplainer:
             why = msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
         if core is not None and (stop := explain_steps.stop_near(core, task)):
             why = msgspec.structs.replace(why, detail=f"{why.detail}; {stop}", cause="cap")
+        if core is not None and (failure := awaited_provider(core, view, task)):
+            why = msgspec.structs.replace(why, detail=f"{why.detail}; {failure}")
         if core is not None and core.reordering.busy:
             late = "; the order is being changed, and some waiting tasks have not been re-sorted yet"
             why = msgspec.structs.replace(why, detail=why.detail + late)

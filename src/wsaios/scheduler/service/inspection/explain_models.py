@@ -1,0 +1,46 @@
+"""Describe the models whose calls fail, and the work that waits for their providers."""
+
+from typing import Final
+
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import TaskView
+from wsaios.kernel.states import State
+from wsaios.kernel.task import Task
+from wsaios.kernel.views import moment
+from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+
+_MIN_FAILED_ATTEMPTS: Final = 3
+_MAX_RETRYING_READ: Final = 1000
+
+
+async def failing_models(core: Core, reads: AsyncReads) -> dict[str, str]:
+    """Describe, by handler, each model whose latest calls have all failed, or that has a call waiting for it."""
+    handlers = core.executor.handlers
+    descriptions = {}
+    for handler, series in core.cycle.provider_failures.models.series.items():
+        if series.attempts >= _MIN_FAILED_ATTEMPTS and handler in handlers:
+            when = f"{moment(series.latest_us):%Y-%m-%d %H:%M:%S} UTC"
+            descriptions[handler] = f"its last {series.attempts:,} attempts failed, at {when} with {series.latest}"
+    if any(spec.outage_timeout_s for spec in handlers.values()):
+        # Only the ledger shows a wait that began under another leader, or for an input on which the server fails.
+        for view in await reads.task_list((State.RETRYING,), 0, _MAX_RETRYING_READ):
+            body = view.row.body
+            if body.outage_us:
+                descriptions.setdefault(view.shard.handler, f"{encode(view.row.id)} waits after {body.reason}")
+    return descriptions
+
+
+def awaited_provider(core: Core, view: TaskView, task: Task) -> str:
+    """Return the failure of a provider that a task or its children wait for, unless its own reason says it; else ""."""
+    waits = [watcher.request.wait for watcher in core.functions.watchers.of(task.id).values()]
+    if task.body.durable is not None and task.state == State.PENDING:
+        waits += task.body.durable.waits
+    handlers = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
+    if task.state != State.RETRYING:
+        handlers.append(view.shard.handler)
+    for handler in handlers:
+        series = core.cycle.provider_failures.models.series.get(handler)
+        if series is not None and (failure := series.waiting.get(view.shard.tenant)):
+            return f"the provider of {handler} failed: {failure}"
+    return ""
