@@ -14,6 +14,7 @@ REAL_BROKER = "WSAIOS_TEST_KAFKA"
 _QUIET = {"enable.metrics.push": False, "log_level": 0}
 _TIMEOUT_S = 60
 _BROKER_ID = 1
+_PRODUCE = 0
 
 
 class Outcome(NamedTuple):
@@ -87,6 +88,9 @@ class Kafka:
     def remove_records(self, topic, before):
         """Remove the start of partition 0, as retention does."""
         assert self.mock.call("partition_delete_records", topic, 0, ctypes.c_int64(before)) == 0
+
+    def refuse_next_write(self, error_code):
+        self.mock.call("push_request_errors_array", _PRODUCE, ctypes.c_size_t(1), (ctypes.c_int * 1)(error_code))
 
     def take_down(self):
         self.mock.call("broker_set_down", _BROKER_ID)

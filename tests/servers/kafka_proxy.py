@@ -1,4 +1,4 @@
-"""Adds to the mock cluster what it lacks: TLS, SASL (RFC 4616 and RFC 5802), and topics that gain partitions."""
+"""Adds to the mock cluster what it lacks: TLS, SASL (RFC 4616 and RFC 5802), new partitions and empty markers."""
 
 import hashlib
 import hmac
@@ -9,10 +9,15 @@ import threading
 from base64 import b64decode, b64encode
 from contextlib import suppress
 
-from aiokafka.protocol import metadata
+from aiokafka.protocol import fetch, metadata
+from aiokafka.record.util import calc_crc32c
 
 _METADATA, _SASL_HANDSHAKE, _API_VERSIONS, _SASL_AUTHENTICATE = 3, 17, 18, 36
 _AUTHENTICATION_FAILED = 58
+_FETCH = 1
+_TRANSACTIONAL_CONTROL = 0x30
+EMPTY_MARKER = b"an empty marker"
+"""With `empties_markers`, a batch with this value is delivered as a transaction marker that compaction has emptied."""
 
 
 class KafkaProxy(socketserver.ThreadingTCPServer):
@@ -26,6 +31,7 @@ class KafkaProxy(socketserver.ThreadingTCPServer):
         self.tls = tls
         self.login = login
         self.visible_partitions = None
+        self.empties_markers = False
         self.address = f"127.0.0.1:{self.server_address[1]}"
 
     def __enter__(self):
@@ -73,6 +79,11 @@ class _Client(socketserver.BaseRequestHandler):
             response = getattr(metadata, f"MetadataResponse_v{version}").decode(answer)
             response.topics = [(*topic[:-1], topic[-1][: self.server.visible_partitions]) for topic in response.topics]
             return response.encode()
+        if api == _FETCH and self.server.empties_markers:
+            response = getattr(fetch, f"FetchResponse_v{version}").decode(answer)
+            for _, partitions in response.topics:
+                partitions[:] = [(*fields, _with_empty_markers(batches)) for *fields, batches in partitions]
+            return response.encode()
         return answer
 
     def _authenticate(self, message):
@@ -84,6 +95,20 @@ class _Client(socketserver.BaseRequestHandler):
             if not self._logged_in:
                 return struct.pack(">hhi", _AUTHENTICATION_FAILED, -1, 0)
         return struct.pack(">hhi", 0, -1, len(reply)) + reply
+
+
+def _with_empty_markers(batches):
+    delivered = b""
+    while batches:
+        offset, length = struct.unpack_from(">qi", batches)
+        batch = batches[: 12 + length]
+        batches = batches[12 + length :]
+        if EMPTY_MARKER in batch:
+            # The attributes, the last offset's delta, two times, the producer's id, epoch and sequence, and no records.
+            checked = struct.pack(">hiqqqhii", _TRANSACTIONAL_CONTROL, 0, 0, 0, 1, 0, -1, 0)
+            batch = struct.pack(">qiibI", offset, 9 + len(checked), 0, 2, calc_crc32c(checked)) + checked
+        delivered += batch
+    return delivered
 
 
 def _plain(username, password):

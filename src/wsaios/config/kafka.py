@@ -1,15 +1,18 @@
 """The ``[kafka.NAME]`` tables: the topics from which `wsaios serve` takes work."""
 
 import re
-from typing import Annotated, Final, Literal
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
 from wsaios.config.attempt_options import check_attempt_options
 from wsaios.config.convert import check_table, check_variable, convert, key_path
+from wsaios.definitions.batch_definitions import new_definition
+from wsaios.definitions.batch_options import ASKING, split_options
 from wsaios.definitions.calls import check_name
+from wsaios.kernel.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import DEFAULT_TENANT, TENANT_NAME
+from wsaios.kernel.task import DEFAULT_TENANT, TENANT_NAME, HandlerSpec
 
 _ADDRESS: Final = re.compile(r"(?:[\w.-]{1,253}|\[[0-9A-Fa-f:.]+\]):([1-9][0-9]{0,4})", re.ASCII)
 _MAX_PORT: Final = 65535
@@ -41,6 +44,12 @@ class KafkaConfig(msgspec.Struct, frozen=True, kw_only=True):
         username_file: A file with the user name, in place of `username_env`.
         password_env: The environment variable with the password.
         password_file: A file with the password, in place of `password_env`.
+        prompt: For a model, a template that the record's fields fill, as a row's columns do in a batch.
+        system: The system text, as for a batch.
+        labels: The labels of which the model chooses one, as for a batch.
+        fields: The fields that the model extracts, as for a batch.
+        schema: The JSON Schema of the answer, as for a batch.
+        keep: The record's fields that its outcome repeats under ``record``, such as its id.
     """
 
     brokers: list[str]
@@ -63,6 +72,31 @@ class KafkaConfig(msgspec.Struct, frozen=True, kw_only=True):
     username_file: str | None = None
     password_env: str | None = None
     password_file: str | None = None
+    prompt: str | None = None
+    system: str | None = None
+    labels: list[str] | dict[str, str] | None = None
+    fields: list[str] | None = None
+    schema: dict[str, Any] | None = None
+    keep: list[str] = []
+
+    @property
+    def batch_options(self) -> dict[str, Any]:
+        """The given keys that are options of a batch. `BatchOptions` has their rules."""
+        return {name: value for name in ASKING if (value := getattr(self, name, None)) is not None}
+
+
+def definition_for(config: KafkaConfig, spec: HandlerSpec | None) -> BatchDefinition:
+    """Return the definition of a batch with the table's options. `spec` is its handler's. Raises `InvalidInput`."""
+    options, _ = split_options(config.batch_options)
+    return new_definition(options, config.handler or "a workflow", (), lambda _: spec)
+
+
+def check_batch_options(path: str, config: KafkaConfig, spec: HandlerSpec | None = None) -> None:
+    """Raise `InvalidInput`, with the path of the key, if a batch would refuse the table's options."""
+    try:
+        definition_for(config, spec)
+    except InvalidInput as error:
+        raise InvalidInput(f"{path}.{error.field}", error.reason) from None
 
 
 def kafka_config(path: str, section: object) -> dict[str, KafkaConfig]:
@@ -111,6 +145,10 @@ def _check_work(path: str, config: KafkaConfig) -> None:
             raise InvalidInput(f"{path}.workflow", "needs ordered = false, since runs cannot be ordered by key")
         if config.options:
             raise InvalidInput(f"{path}.options", "needs a handler; give a workflow's steps their own options")
+    if config.batch_options:
+        check_batch_options(path, config)
+    if config.keep and config.results is None:
+        raise InvalidInput(f"{path}.keep", "needs results, the topic for the outcomes")
     if not re.fullmatch(TENANT_NAME, config.tenant):
         raise InvalidInput(f"{path}.tenant", "must be 1 to 64 letters, digits or the characters _ . @ -")
 

@@ -4,7 +4,8 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-from wsaios.config.kafka import KafkaConfig
+from wsaios.config.convert import key_path
+from wsaios.config.kafka import KafkaConfig, check_batch_options
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.sources import SOURCE_PROBLEMS
 from wsaios.monitoring.metrics.exposition import kafka_metrics
@@ -25,7 +26,7 @@ class KafkaListener:
     """Reads the logins and certificates at once, and connects in the background, so a broker may be down.
 
     Raises:
-        InvalidInput: an environment variable is not set, or a file cannot be used.
+        InvalidInput: an environment variable is not set, a file cannot be used, or an option does not fit its model.
     """
 
     def __init__(self, server: Server, sources: Mapping[str, KafkaConfig], folder: Path) -> None:
@@ -36,6 +37,8 @@ class KafkaListener:
         self._readers = []
         figures = {}
         for name, config in sources.items():
+            if config.handler is not None and config.batch_options:
+                check_batch_options(key_path("kafka", name), config, gateway.catalog.spec(config.handler))
             status = Status(name, gateway.log, problems)
             self._readers.append(Reader(backend, config, Login(name, config, folder), status))
             figures[name] = status.figures

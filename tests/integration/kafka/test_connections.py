@@ -47,3 +47,14 @@ def test_a_certificate_that_nobody_vouches_for_is_refused(kafka, tmp_path):
         with source.served() as served:
             wait_for_log(served, "no TLS connection to the Kafka broker")
     assert "CERTIFICATE_VERIFY_FAILED" in served.output
+
+
+@pytest.mark.parametrize("code, cause", [(87, "compacted"), (29, "denied access"), (17, "InvalidTopicError")])
+def test_an_error_of_the_results_topic_names_that_topic_and_loses_no_outcome(kafka, tmp_path, code, cause):
+    source = Source(kafka, tmp_path)
+    source.send((None, {"n": 1}))
+    kafka.refuse_next_write(code)
+    with source.served() as served:
+        assert source.numbers(1) == [1]
+    assert f"outcomes cannot be written to the Kafka topic {source.results}" in served.output
+    assert cause in served.output

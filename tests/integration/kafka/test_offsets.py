@@ -1,6 +1,7 @@
 """Where reading starts, and what happens when the topic, the group or the cluster changes."""
 
 import asyncio
+import signal
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
@@ -10,7 +11,7 @@ from aiokafka.record.default_records import DefaultRecordBatchBuilder
 from tests.integration.kafka.helpers import Source, metric, wait_for_log
 from tests.polling import until
 from tests.servers.kafka import Kafka
-from tests.servers.kafka_proxy import KafkaProxy
+from tests.servers.kafka_proxy import EMPTY_MARKER, KafkaProxy
 
 pytestmark = pytest.mark.slow
 TIMESTAMP_MS = 4_000_000_000_000
@@ -125,3 +126,44 @@ def test_a_missing_topic_is_named_and_a_new_partition_is_found(kafka, tmp_path):
             proxy.visible_partitions = None
             until(source.calls)
         assert "the topic now has 2 partitions" in served.output
+
+
+@pytest.mark.parametrize("backlog, read", [(0, 0), (0, 1), (2, 0)])
+def test_a_topic_that_is_created_again_while_it_is_read_starts_at_its_oldest_record(kafka, tmp_path, backlog, read):
+    source = Source(kafka, tmp_path, start="latest")
+    source.send(*[("a", {"n": 100})] * backlog)
+    with source.served() as served:
+        wait_for_log(served, "a new Kafka group starts")
+        source.send(*[("a", {"n": 0})] * read)
+        source.wait_for_commit(backlog + read)
+        # The service must neither see that the topic is missing, nor that it is shorter than before.
+        served.process.send_signal(signal.SIGSTOP)
+        try:
+            kafka.delete_topic(source.topic)
+            kafka.new_topic(name=source.topic)
+            source.send(*(("a", {"n": n}) for n in (1, 2, 3)))
+        finally:
+            served.process.send_signal(signal.SIGCONT)
+        wait_for_log(served, "at the oldest record, and will read 3 records")
+        source.wait_for_commit(3)
+    assert sorted(source.calls()) == [0] * read + [1, 2, 3]
+
+
+def test_an_empty_transaction_marker_is_named_and_stops_only_its_partition(kafka, tmp_path):
+    with KafkaProxy(kafka) as proxy:
+        source = Source(kafka, tmp_path, partitions=2, brokers=[proxy.address], results=None)
+        source.send(("a", {"n": 0}), ("a", {"n": 1}), partition=0)
+        source.send(("a", EMPTY_MARKER), partition=0)
+        source.send(("a", {"n": 2}), partition=0)
+        source.send(("b", {"n": 3}), partition=1)
+        proxy.empties_markers = True
+        kafka.advertise(proxy.server_address[1])
+        with source.served() as served:
+            problem = f"partition 0 of the Kafka topic {source.topic} has stopped at offset 2"
+            wait_for_log(served, problem)
+            assert "--reset-offsets" in until(source.doctor, lambda report: problem in report)
+            source.wait_for_commit(3)
+            assert sorted(source.calls()) == [0, 1, 3]
+            kafka.reset(source.group, source.topic, 3)
+            source.wait_for_commit(5)
+    assert sorted(source.calls()) == [0, 1, 2, 3]

@@ -98,6 +98,10 @@ class Catalog:
         """Return all handlers, ordered by name."""
         return [handler for name in sorted(self._specs) if (handler := self._find(name)) is not None]
 
+    def spec(self, handler: str) -> HandlerSpec | None:
+        """Return the spec of a handler, or None if there is no such handler."""
+        return None if self._find(handler) is None else self._specs[handler]
+
     def schema(self, handler: str) -> Schema | None:
         """Return the schema of a handler's arguments, or None if there is no such handler.
 

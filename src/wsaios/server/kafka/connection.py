@@ -3,13 +3,13 @@
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition, errors
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRecord, TopicPartition, errors
 from aiokafka.admin import AIOKafkaAdminClient
 
 from wsaios.config.convert import key_path
@@ -23,6 +23,7 @@ TIMEOUT_S: Final = 15
 REFRESH_S: Final = 3
 """How often the topic's partitions and their ends are read."""
 _REQUEST_TIMEOUT_MS: Final = 10_000
+_SAMPLE_TIMEOUT_MS: Final = 5000
 _LINGER_MS: Final = 5
 _CLOSE_S: Final = 2
 _UNASSIGN_S: Final = 0.05
@@ -39,6 +40,10 @@ _closing: Final[set["asyncio.Future[Any]"]] = set()
 
 class MissingTopic(Exception):
     """The cluster does not list the topic that is this error's argument."""
+
+
+class OutcomeNotWritten(Exception):
+    """The results topic has not taken an outcome. This error's argument is aiokafka's."""
 
 
 class Connection(NamedTuple):
@@ -104,15 +109,49 @@ async def connect(config: KafkaConfig, login: Login) -> AsyncIterator[Connection
         await consumer.start()
         if producer is not None:
             await producer.start()
-            await producer.partitions_for(config.results)
+            with writing_results():
+                await producer.partitions_for(config.results)
         yield Connection(consumer, producer, cluster_id, stored)
     finally:
         # Without a broker, the producer stops only when its requests have timed out. Nothing needs to wait for that.
-        stops = [_stop(consumer)] if producer is None else [_stop(consumer), producer.stop()]
-        closing = asyncio.gather(*stops, return_exceptions=True)
-        _closing.add(closing)
-        closing.add_done_callback(_closing.discard)
-        await asyncio.wait([closing], timeout=_CLOSE_S)
+        await _wait_until_closed([_stop(consumer)] if producer is None else [_stop(consumer), producer.stop()])
+
+
+async def first_record(login: Login, partition: TopicPartition, offset: int) -> ConsumerRecord | None:
+    """Return the first record at or after an offset, or None if there is none that can be read.
+
+    It has a consumer of its own, because aiokafka may stop fetching if an assignment is replaced.
+    """
+    consumer = AIOKafkaConsumer(**login.options(), auto_offset_reset="none")
+    try:
+        await consumer.start()
+        consumer.assign([partition])
+        consumer.seek(partition, offset)
+        with suppress(errors.KafkaError):
+            if batches := await consumer.getmany(timeout_ms=_SAMPLE_TIMEOUT_MS, max_records=1):
+                return batches[partition][0]
+        return None
+    finally:
+        await _wait_until_closed([_stop(consumer)])
+
+
+@contextmanager
+def writing_results() -> Iterator[None]:
+    """Raise `OutcomeNotWritten` for the producer's errors, apart from those of the connection and the login."""
+    try:
+        yield
+    except (errors.KafkaConnectionError, errors.NodeNotReadyError, *_LOGIN_ERRORS):
+        raise
+    except errors.KafkaError as error:
+        raise OutcomeNotWritten(error) from error
+
+
+async def _wait_until_closed(stops: list[Awaitable[None]]) -> None:
+    """Wait briefly for clients to stop. After that, they finish in the background."""
+    closing = asyncio.gather(*stops, return_exceptions=True)
+    _closing.add(closing)
+    closing.add_done_callback(_closing.discard)
+    await asyncio.wait([closing], timeout=_CLOSE_S)
 
 
 async def _stop(consumer: AIOKafkaConsumer) -> None:
@@ -175,6 +214,8 @@ def problem_of(error: BaseException, logged: list[Exception], config: KafkaConfi
     """Explain why a connection has failed. `logged` is the result of `capture_library_log`."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
+    if isinstance(error, OutcomeNotWritten):
+        return _results_problem(error.args[0], config)
     is_unreachable = isinstance(error, OSError | errors.KafkaConnectionError | errors.NodeNotReadyError)
     if is_unreachable and logged:
         error = logged[-1]
@@ -199,6 +240,18 @@ def problem_of(error: BaseException, logged: list[Exception], config: KafkaConfi
         what = f"no connection to the Kafka broker at {', '.join(config.brokers)}: {reason}"
         remedy = "check that it runs, and that tls and sasl match its listener; the service keeps trying"
     else:
-        what = f"the Kafka topic {config.topic} cannot be read or answered: {reason}"
+        what = f"the Kafka topic {config.topic} cannot be read: {reason}"
         remedy = "correct that file" if isinstance(error, InvalidInput) else "see the broker's log"
     return SourceProblem(what, remedy)
+
+
+def _results_problem(error: Exception, config: KafkaConfig) -> SourceProblem:
+    what = f"outcomes cannot be written to the Kafka topic {config.results}"
+    if isinstance(error, _ACCESS_ERRORS):
+        return SourceProblem(f"{what}: the Kafka broker denied access: {error}", "allow this login to write to it")
+    # aiokafka does not know the code of INVALID_RECORD. Older brokers call such a record corrupt.
+    if isinstance(error, errors.UnknownError | errors.CorruptRecordException):
+        cause = "the broker refused one, as it does if the topic is compacted and the record has no key"
+        remedy = "give that topic cleanup.policy=delete; if it has that, see the broker's log"
+        return SourceProblem(f"{what}: {cause}: {error}", remedy)
+    return SourceProblem(f"{what}: {error}", "check that topic, and see the broker's log; the service keeps trying")

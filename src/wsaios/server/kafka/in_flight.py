@@ -14,9 +14,10 @@ from wsaios.server.access.identity import Identity, Role
 from wsaios.server.brokers.outcomes import Reply, outcome, refusal
 from wsaios.server.brokers.submissions import LAST_RETRY_S, Accepted, Backend, logged_reason, retried, submit
 from wsaios.server.kafka import records
-from wsaios.server.kafka.connection import Connection
+from wsaios.server.kafka.connection import Connection, writing_results
 from wsaios.server.kafka.progress import Progress
 from wsaios.server.kafka.status import Status
+from wsaios.server.kafka.template import RecordTemplate, UnfitTemplate
 
 
 @dataclass
@@ -36,6 +37,7 @@ class InFlight:
     ) -> None:
         self._backend = backend
         self._config = config
+        self._template = RecordTemplate(config, backend.catalog)
         self._connection = connection
         self._status = status
         self._tasks = tasks
@@ -86,7 +88,10 @@ class InFlight:
         if self._connection.producer is not None:
             if previous is not None:
                 await previous  # the outcomes of a key keep their order too
-            await records.send_outcome(self._connection.producer, self._config.results or "", record, reply)
+            if self._config.keep:
+                reply["record"] = records.kept_fields(record, self._config.keep)
+            with writing_results():
+                await records.send_outcome(self._connection.producer, self._config.results or "", record, reply)
         progress.finish(record.offset)
         key.unfinished -= 1
         if not key.unfinished:
@@ -119,10 +124,10 @@ class InFlight:
             await retried(partial(self._backend.access.throttle, self._identity))
         while True:
             try:
-                request = records.request_of(record, digest, self._config, self._backend.catalog)
+                request = records.request_of(record, digest, self._config, self._backend.catalog, self._template)
                 work = await submit(self._guard, request)
             except errors.IdempotencyConflict as error:
-                # The record was read before, and another version of its workflow has been published since.
+                # The record was read before, and its template or the version of its workflow has changed since.
                 return Accepted(request, decode(error.task_id, "task" if self._config.handler else "run"))
             except errors.QuotaExceeded as error:
                 if error.too_large:
@@ -130,7 +135,13 @@ class InFlight:
                 what = f"Kafka records wait for the quota {error.quota} of the tenant {error.tenant!r}"
                 self._status.report("submission", SourceProblem(what, "wait, or raise that quota", may_pass=True))
                 await asyncio.sleep(min(error.retry_after_s, LAST_RETRY_S))
-            except (errors.UnknownHandler, errors.UnknownModel, errors.UnknownWorkflow, errors.MissingExtra) as error:
+            except (
+                errors.UnknownHandler,
+                errors.UnknownModel,
+                errors.UnknownWorkflow,
+                errors.MissingExtra,
+                UnfitTemplate,
+            ) as error:
                 remedy = "add what is missing to the service, or correct the table and restart"
                 self._status.report("submission", SourceProblem(f"Kafka records wait: {error}", remedy))
                 await asyncio.sleep(1)

@@ -5,13 +5,15 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from aiokafka import TopicPartition
+from aiokafka import ConsumerRecord, TopicPartition
 
 from wsaios.config.kafka import KafkaConfig
 from wsaios.kernel.views import amount
 from wsaios.server.kafka.connection import TIMEOUT_S, Connection, MissingTopic
 from wsaios.server.kafka.progress import Progress
+from wsaios.server.kafka.records import digest_of
 from wsaios.server.kafka.status import Status
+from wsaios.server.kafka.topic_identity import Sample, TopicIdentity
 
 _RECOMMIT_S: Final = 3600
 """A broker forgets the offsets of a group without members, by default seven days after their last commit."""
@@ -28,8 +30,11 @@ class Offsets:
         progress: That of each partition.
     """
 
-    def __init__(self, connection: Connection, config: KafkaConfig, status: Status) -> None:
+    def __init__(self, connection: Connection, config: KafkaConfig, status: Status, identity: TopicIdentity) -> None:
         self.progress: dict[TopicPartition, Progress] = {}
+        self._cluster_id = connection.cluster_id
+        self._identity = identity
+        self._first_read: Sample | None = None
         self._consumer = connection.consumer
         self._stored = connection.stored
         self._config = config
@@ -44,7 +49,12 @@ class Offsets:
         oldest = await self._consumer.beginning_offsets(partitions)
         self._ends = await self._consumer.end_offsets(partitions)
         is_new_group = all(stored.offset < 0 for stored in self._stored.values())
-        skips_backlog = is_new_group and self._config.start == "latest"
+        held = {partition: range(oldest[partition], self._ends[partition]) for partition in partitions}
+        skips_backlog = (
+            is_new_group
+            and self._config.start == "latest"
+            and not await self._identity.has_changed(self._cluster_id, held)
+        )
         starts = self._ends if skips_backlog else {part: self._start_of(part, oldest[part]) for part in partitions}
         self._consumer.assign(partitions)
         for partition, stored in self._stored.items():
@@ -52,15 +62,24 @@ class Offsets:
             self._consumer.seek(partition, start)
             self.progress[partition] = Progress(start, (stored.metadata or "") if start == stored.offset else "")
         await self.commit()
+        if self._config.start == "latest":
+            await self._identity.take_sample(self._cluster_id, held)
         if is_new_group:
-            backlog = sum(self._ends[partition] - oldest[partition] for partition in partitions)
+            backlog = sum(map(len, held.values()))
             where = "after the newest record, and skips" if skips_backlog else "at the oldest record, and will read"
             event = f"a new Kafka group starts {where} {amount(backlog, 'record')}"
             self._status.warn(event, group=self._config.group, topic=self._config.topic)
 
+    def note_read(self, partition: TopicPartition, record: ConsumerRecord) -> None:
+        """Keep the first record that is read, as the sample of a topic that was empty."""
+        if self._first_read is None:
+            digest = digest_of(record, self._cluster_id, self._config)
+            self._first_read = Sample(partition, record.offset, digest)
+
     async def commit(self) -> None:
         """Commit the offsets that have advanced. Raise `Outdated` in place of overwriting somebody else's change."""
         is_due = time.monotonic() >= self._recommit_at_s
+        first_read = self._first_read
         changed = {}
         async with asyncio.timeout(TIMEOUT_S):
             for partition in self.progress:
@@ -72,6 +91,9 @@ class Offsets:
                 await self._check_unchanged(changed.keys() & self._committed.keys())
                 await self._consumer.commit(changed)
         self._committed.update(changed)
+        # The group still had its offsets after that record was read, so it is not from a new topic.
+        if changed and first_read is not None:
+            self._identity.remember(first_read)
         if is_due:
             self._recommit_at_s = time.monotonic() + _RECOMMIT_S
         lags = (max(0, end - self._committed[partition][0]) for partition, end in self._ends.items())

@@ -2,35 +2,33 @@
 
 import asyncio
 import time
-from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from aiokafka import AIOKafkaConsumer, TopicPartition
-from aiokafka.errors import OffsetOutOfRangeError
-
 from wsaios.config.kafka import KafkaConfig
 from wsaios.server.brokers.submissions import FIRST_RETRY_S, LAST_RETRY_S, Backend
 from wsaios.server.kafka.connection import REFRESH_S, Login, capture_library_log, connect, problem_of
+from wsaios.server.kafka.fetcher import Fetcher
 from wsaios.server.kafka.in_flight import InFlight
 from wsaios.server.kafka.offsets import Offsets, Outdated
 from wsaios.server.kafka.status import Status
+from wsaios.server.kafka.topic_identity import TopicIdentity
 
 _POLL_S: Final = 0.2
 _COMMIT_S: Final = 0.5
 _LAST_COMMIT_S: Final = 2
-_FETCH_WAIT_MS: Final = 1000
 
 
 class Reader:
-    """Keeps nothing between connections: a record that is read again finds its work by its idempotency key."""
+    """Keeps no work between connections: a record that is read again finds its work by its idempotency key."""
 
     def __init__(self, backend: Backend, config: KafkaConfig, login: Login, status: Status) -> None:
         self._backend = backend
         self._config = config
         self._login = login
         self._status = status
+        self._identity = TopicIdentity(config, login)
         self._stopping = asyncio.Event()
         self._retry_s = FIRST_RETRY_S
 
@@ -67,6 +65,8 @@ class Reader:
                 reading.cancel()
                 await asyncio.wait([reading], timeout=LAST_RETRY_S / 2)
             self._status.figures.lag = 0
+            # The topic may change while another scheduler reads it.
+            self._identity = TopicIdentity(self._config, self._login)
             if self._backend.leads():
                 await self._status.clear()
 
@@ -92,18 +92,19 @@ class Reader:
         """Use one connection, until it fails or this task is cancelled."""
         figures = self._status.figures
         async with connect(self._config, self._login) as connection:
-            offsets = Offsets(connection, self._config, self._status)
+            offsets = Offsets(connection, self._config, self._status, self._identity)
             await offsets.assign()
             figures.connected = True
             try:
                 async with asyncio.TaskGroup() as tasks:
                     in_flight = InFlight(self._backend, self._config, connection, self._status, tasks)
-                    tasks.create_task(_read(connection.consumer, offsets, in_flight))
+                    tasks.create_task(Fetcher(connection.consumer, offsets, in_flight, self._status).run())
                     tasks.create_task(self._keep_committing(offsets))
             finally:
                 figures.connected = False
                 figures.unfinished = 0
                 self._status.resolve("key")
+                self._status.resolve("partition")
                 self._status.resolve("submission")
                 if self._backend.leads():
                     with suppress(Exception):  # without this commit, some outcomes are sent again
@@ -119,33 +120,3 @@ class Reader:
             # Only now, since a connection that may not write its results fails soon after it is made.
             self._status.resolve("connection")
             self._retry_s = FIRST_RETRY_S
-
-
-async def _read(consumer: AIOKafkaConsumer, offsets: Offsets, in_flight: InFlight) -> None:
-    """Read as many records as there is room for. The partitions take turns, so that many keys are in flight."""
-    partitions = deque(offsets.progress)
-
-    async def read_from(*chosen: TopicPartition, most: int, timeout_ms: int = 0) -> bool:
-        try:
-            batches = await consumer.getmany(*chosen, timeout_ms=timeout_ms, max_records=most)
-        except OffsetOutOfRangeError as error:
-            await offsets.seek_oldest(error.args[0])
-            return False
-        # The consumer's position is already past these records, so nothing may be awaited until they are started.
-        for partition, records in batches.items():
-            for record in records:
-                in_flight.start(record, offsets.progress[partition])
-        return bool(batches)
-
-    while True:
-        await in_flight.wait_for_room()
-        share = max(1, in_flight.room // len(partitions))
-        for _ in range(len(partitions)):
-            partitions.rotate()
-            if await read_from(partitions[0], most=share):
-                break
-        else:
-            # If one partition cannot be decoded, aiokafka drops what the same call took from the others, but keeps
-            # their new positions, which would then be committed. So a call for all partitions takes only one record.
-            await read_from(most=1, timeout_ms=_FETCH_WAIT_MS)
-        await asyncio.sleep(0)  # a backlog of tombstones never fills the room

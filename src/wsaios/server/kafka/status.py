@@ -12,8 +12,8 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.sources import SourceFigures, SourceProblem
 from wsaios.scheduler.api.records import Records
 
-Subject = Literal["connection", "submission", "key"]
-_SUBJECTS: Final[tuple[Subject, ...]] = ("connection", "submission", "key")
+Subject = Literal["connection", "submission", "partition", "key"]
+_SUBJECTS: Final[tuple[Subject, ...]] = ("connection", "submission", "partition", "key")
 """What a problem can concern, the gravest first."""
 _QUIET_S: Final = 600
 """A problem that comes and goes is logged only once in this time."""
