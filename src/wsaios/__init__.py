@@ -1,5 +1,7 @@
 """A durable scheduler for AI work. Public names are imported on first use."""
 
+from contextlib import suppress
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -36,6 +38,10 @@ if TYPE_CHECKING:
     from wsaios.sdk.workflows import Workflow
 
 # Without `map`, which would replace the built-in function in programs that import *.
+# A client needs this module, and may first be used after the main thread has ended. Python refuses the import then.
+with suppress(RuntimeError):
+    import_module("concurrent.futures.thread")
+
 __all__ = [
     "AsyncClient",
     "Batch",
@@ -147,8 +153,6 @@ _MODULES = {"errors": "wsaios.kernel.errors", "policies": "wsaios.kernel.policy"
 
 
 def __getattr__(name: str) -> Any:
-    from importlib import import_module
-
     if name in _MODULES:
         return import_module(_MODULES[name])
     module = _EXPORTS.get(name)
