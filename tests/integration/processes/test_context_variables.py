@@ -7,7 +7,9 @@ from contextvars import ContextVar
 
 import pytest
 
-from wsaios import Scheduler
+from tests.integration.processes.variable_handlers import import_money, set_in_every_call, use_loaded
+from wsaios import LaneSpec, Processes, Scheduler
+from wsaios.kernel.errors import TaskFailed
 
 USER = ContextVar("user", default="nobody")
 REGION = ContextVar("region", default="unset")
@@ -57,3 +59,62 @@ async def test_what_an_import_inside_a_task_sets_reaches_later_tasks(tmp_path):
         for user in ("alice", "bob", "carol"):
             task = await scheduler.submit("import_settings_as", {"user": user, "folder": str(tmp_path)})
             assert await task.result(60) == ["nobody", "EUR", 50]
+
+
+async def results_of(folder, function, calls, lane=1):
+    """Make the calls one after the other, and return each one's result, or None if it failed."""
+    results = []
+    async with Scheduler(f"sqlite:///{folder}/work.db", lanes={"process": lane}) as scheduler:
+        scheduler.add_handler("job", function, lane="process")
+        for arguments in calls:
+            task = await scheduler.submit("job", arguments)
+            try:
+                results.append(await task.result(60))
+            except TaskFailed:
+                results.append(None)
+    return results
+
+
+def warnings_in(caplog):
+    return [message for message in caplog.messages if "context variable" in message]
+
+
+MONEY = """
+import decimal
+decimal.getcontext().rounding = decimal.ROUND_HALF_UP
+decimal.getcontext().traps[decimal.FloatOperation] = True
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "how, later",
+    [
+        ("directly", [28, "ROUND_HALF_UP", True]),
+        ("in a coroutine", [28, "ROUND_HALF_UP", True]),
+        ("in a local context", [28, "ROUND_HALF_EVEN", False]),
+        ("and restore the rounding", [28, "ROUND_HALF_EVEN", True]),
+    ],
+)
+async def test_later_tasks_get_the_decimal_settings_of_an_import_but_not_those_of_a_task(tmp_path, caplog, how, later):
+    (tmp_path / "money.py").write_text(MONEY)
+    results = await results_of(tmp_path, import_money, [{"how": how, "folder": str(tmp_path)}] * 3)
+    assert results == [[28, "ROUND_HALF_EVEN", False], later, later]
+    assert warnings_in(caplog) == []
+
+
+@pytest.mark.slow
+async def test_a_lane_warns_once_of_each_variable_that_only_the_first_call_sets(tmp_path, caplog):
+    lane = LaneSpec("process", 1, "process", Processes(max_tasks=2))
+    assert await results_of(tmp_path, use_loaded, [{}] * 4, lane) == [["loaded", 50], ["nobody", 28]] * 2
+    of_user, of_decimal = warnings_in(caplog)
+    assert of_user.startswith("job ran without the context variable 'user'")
+    assert "set it in each call or at the top of a module" in of_user
+    assert "the settings of decimal" in of_decimal
+
+
+@pytest.mark.slow
+async def test_variables_that_every_call_sets_or_restores_get_no_warning(tmp_path, caplog):
+    calls = [{"user": user} for user in ("alice", "", "nobody", "bob")]
+    assert await results_of(tmp_path, set_in_every_call, calls) == ["0.33", None, "nobody", "bob"]
+    assert warnings_in(caplog) == []

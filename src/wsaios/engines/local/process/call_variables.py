@@ -4,6 +4,7 @@ A module is imported once in a process. If a handler imports it inside its funct
 module has set, such as the precision of `decimal` or the error handling of NumPy.
 """
 
+import decimal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -12,8 +13,11 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, Final
 
-_SET_BY_IMPORTS: Final[ContextVar[dict[ContextVar[Any], Any]]] = ContextVar("set_by_imports")
+from wsaios.engines.local.process.decimal_settings import DECIMAL_CONTEXT, DecimalChange, apply_settings, settings_of
+
+_SET_BY_IMPORTS: Final[ContextVar[dict[ContextVar[Any], Any]]] = ContextVar("wsaios_set_by_imports")
 """The values that the current call's imports have set. It has no value outside a call."""
+_DECIMAL_CHANGES: Final[ContextVar[list[DecimalChange]]] = ContextVar("wsaios_decimal_changes")
 _MISSING: Final = object()
 
 
@@ -23,14 +27,35 @@ def watch_imports() -> None:
         sys.meta_path.insert(sys.meta_path.index(PathFinder), _Finder())
 
 
-@contextmanager
-def context_of_call() -> Iterator[Context]:
-    """Yield a copy of the current context. Afterwards, set in the current one what imports have set in the copy."""
-    context = copy_context()
-    context.run(_SET_BY_IMPORTS.set, {})
-    yield context
-    for variable, value in context[_SET_BY_IMPORTS].items():
-        variable.set(value)
+class CallVariables:
+    """Creates the contexts of a process's calls."""
+
+    def __init__(self) -> None:
+        # A context of `decimal` that an import has created is shared by all calls. One that is created here is not.
+        self._copies_decimal_context = False
+
+    def new_context(self) -> Context:
+        """Return a copy of the current context for a call."""
+        context = copy_context()
+        context.run(_SET_BY_IMPORTS.set, {})
+        context.run(_DECIMAL_CHANGES.set, [])
+        if self._copies_decimal_context:
+            context.run(decimal.setcontext, decimal.getcontext().copy())
+        return context
+
+    def keep_imported(self, context: Context) -> None:
+        """Set in the current context what imports have set in that of a finished call."""
+        for variable, value in context[_SET_BY_IMPORTS].items():
+            variable.set(value)
+        for change in context[_DECIMAL_CHANGES]:
+            # An import inside `decimal.localcontext` has changed only a temporary context.
+            is_temporary = change.context is not context.get(DECIMAL_CONTEXT)
+            shared = DECIMAL_CONTEXT.get(None)
+            if is_temporary or change.context is shared:
+                continue
+            if shared is None:
+                self._copies_decimal_context = True
+            apply_settings(change.lasting_settings())
 
 
 class _Finder:
@@ -48,7 +73,8 @@ class _Finder:
 class _RecordingLoader(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         before = copy_context()
-        super().exec_module(module)
+        with _recording_decimal_changes():
+            super().exec_module(module)
         if (earlier := before.get(_SET_BY_IMPORTS)) is not None:
             # The values of nested imports are compared again, because this module may have reset them.
             changed = {
@@ -57,3 +83,17 @@ class _RecordingLoader(SourceFileLoader):
                 if variable is not _SET_BY_IMPORTS and value is not before.get(variable, _MISSING)
             }
             _SET_BY_IMPORTS.set(earlier | changed)
+
+
+@contextmanager
+def _recording_decimal_changes() -> Iterator[None]:
+    """Record how an import changes the call's context of `decimal`, if the call has one already."""
+    context = DECIMAL_CONTEXT.get(None)
+    changes = _DECIMAL_CHANGES.get(None)
+    if context is None or changes is None:
+        yield
+        return
+    before = settings_of(context)
+    yield
+    if (after := settings_of(context)) != before:
+        changes.append(DecimalChange(context, before, after))

@@ -32,11 +32,12 @@ from wsaios.engines.invoke.unawaited import call_plain
 from wsaios.engines.local.django_connections import close_old_connections, release_connections
 from wsaios.engines.local.forks import ForkGuard
 from wsaios.engines.local.log_capture import capture_records
-from wsaios.engines.local.process.call_variables import context_of_call, watch_imports
+from wsaios.engines.local.process.call_variables import CallVariables, watch_imports
 from wsaios.engines.local.process.channel import GAP_S, CallContext, Channel
 from wsaios.engines.local.process.forks import ForkCleanup, die_with
 from wsaios.engines.local.process.functions import Functions
 from wsaios.engines.local.process.loggers import DuplicateHandlers
+from wsaios.engines.local.process.lost_variables import LostVariables
 from wsaios.engines.local.process.streams import ForwardingHandler, OutputTail
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import (
@@ -50,6 +51,7 @@ from wsaios.engines.local.process.wire import (
     JobStarted,
     PipeFrameReader,
     RowOutcome,
+    VariableLost,
     WorkerConfig,
     WorkerReady,
     read_control,
@@ -109,6 +111,8 @@ class Child:
         self._duplicates = DuplicateHandlers()
         self._writer = JsonWriter(boot.max_result_bytes)
         self._functions = Functions()
+        self._variables = CallVariables()
+        self._lost_variables = LostVariables()
         self._handlers: dict[int, HandlerInfo | Handler] = {}
         self._lock = threading.Lock()
         self._closing = False
@@ -257,10 +261,16 @@ class Child:
         run.handler = handler
         CALL.set((None, run))
         call = self._batch if handler.batched else self._single
-        with context_of_call() as context:
-            if any(attempt.traceparent is not None for attempt in run.attempts):
-                context.run(enter_attempts, run.attempts)
-            return context.run(call, run)
+        context = self._variables.new_context()
+        if any(attempt.traceparent is not None for attempt in run.attempts):
+            context.run(enter_attempts, run.attempts)
+        start = context.copy()
+        ended = context.run(call, run)
+        self._variables.keep_imported(context)
+        succeeded = any(end.verdict is Verdict.SUCCEEDED for end in ended)
+        for variable in self._lost_variables.after_call(handler.name, start, context, succeeded=succeeded):
+            self._channel.send(VariableLost(handler.name, variable))
+        return ended
 
     def _single(self, run: Execution) -> list[Ended]:
         try:

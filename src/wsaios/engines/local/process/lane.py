@@ -14,6 +14,7 @@ from wsaios.engines.invoke.outcomes import failed, stopped
 from wsaios.engines.local.prefetch import AHEAD_US, MAX_AHEAD, PREFETCH_US, PrefetchEstimator
 from wsaios.engines.local.process.delays import Delays
 from wsaios.engines.local.process.function_ref import function_ref_of
+from wsaios.engines.local.process.lost_variables import warning_of
 from wsaios.engines.local.process.monitor import WorkerMonitor
 from wsaios.engines.local.process.scaling import Shortage
 from wsaios.engines.local.process.wire import (
@@ -29,6 +30,7 @@ from wsaios.engines.local.process.wire import (
     Reply,
     RowOutcome,
     StructlogEvent,
+    VariableLost,
     WaitInSlot,
     WorkerReady,
 )
@@ -45,6 +47,7 @@ _START_S: Final = 60.0
 _CLEAN_UP_S: Final = 60.0
 """How long a durable function that is cancelled while it waits for a child may take for its clean-up."""
 _MAX_FAILED_STARTS: Final = 3
+_MAX_WARNINGS: Final = 100
 _EXIT_WAIT_S: Final = 1.0
 """How long a worker may take to exit after its pipes close. Killing it at once would hide the cause of its death."""
 
@@ -77,6 +80,7 @@ class ProcessLane:
         self._exited = tracker.mailbox(self._on_worker_exit)
         self._occupied = 0
         self._slower: dict[str, bool] = {}
+        self._warned_of: set[VariableLost] = set()
         self._feeding = False
         self._stall: asyncio.TimerHandle | None = None
         self._import_timer: asyncio.TimerHandle | None = None
@@ -434,8 +438,15 @@ class ProcessLane:
             self._imported(worker, reply)
         elif type(reply) is WorkerReady:
             self._on_ready(worker)
+        elif type(reply) is VariableLost:
+            self._warn_once(reply)
         elif isinstance(reply, (LogMessage, StructlogEvent)) and self._monitor is not None:
             self._monitor.log(reply)
+
+    def _warn_once(self, lost: VariableLost) -> None:
+        if lost not in self._warned_of and len(self._warned_of) < _MAX_WARNINGS and self._monitor is not None:
+            self._warned_of.add(lost)
+            self._monitor.log(warning_of(lost.handler, lost.variable))
 
     def _on_ready(self, worker: Worker) -> None:
         worker.up = True

@@ -178,6 +178,13 @@ class LogMessage(msgspec.Struct, array_like=True, tag=3):
     call: dict[str, Any] = {}
 
 
+class VariableLost(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """A call ran without a context variable that an earlier call of its handler had set."""
+
+    handler: str
+    variable: str
+
+
 class StructlogEvent(msgspec.Struct, array_like=True, tag=4):
     """A forwarded structlog event. `call` is as in `LogMessage`."""
 
@@ -218,6 +225,7 @@ Reply = (
     | DropRequest
     | WaitInSlot
     | JobFinished
+    | VariableLost
     | Imported
     | JobStarted
     | JobProgress

@@ -1,0 +1,69 @@
+"""Notice when a handler runs without a context variable that one of its earlier calls had set.
+
+That happens to set-up that runs once in a process, such as a cached function that loads a model.
+"""
+
+import decimal
+import logging
+from contextvars import Context, ContextVar
+from typing import Any, Final
+
+from wsaios.engines.local.process.decimal_settings import DECIMAL_CONTEXT, settings_of
+from wsaios.engines.local.process.wire import LogMessage
+from wsaios.kernel.codec.text import storable
+
+_MISSING: Final = object()
+_OWN_PREFIX: Final = "wsaios_"
+"""Begins the names of the variables that this package sets in a call."""
+
+
+class LostVariables:
+    """Remembers which variables the calls of each handler have left set in this process."""
+
+    def __init__(self) -> None:
+        # They are kept by name, because a library may create a new variable in every call.
+        self._set_earlier: dict[str, set[str]] = {}
+
+    def after_call(self, handler: str, start: Context, end: Context, *, succeeded: bool) -> list[str]:
+        """Return the names of the variables that an earlier call had set and this one has not.
+
+        `start` and `end` have the call's variables, and the current context has those that the next call gets.
+        """
+        changed = [variable for variable, value in end.items() if _has_changed(variable, value, start)]
+        earlier = self._set_earlier.setdefault(handler, set())
+        # A call that failed or was suspended may have ended before it could set them.
+        lost = sorted(earlier - {_name_of(variable) for variable in changed}) if succeeded else []
+        earlier.difference_update(lost)
+        for variable in changed:
+            if not _reaches_next_call(variable, end[variable]):
+                earlier.add(_name_of(variable))
+        return lost
+
+
+def warning_of(handler: str, variable: str) -> LogMessage:
+    """Return the log record for a variable that a handler has lost."""
+    message = (
+        f"{handler} ran without the context variable {variable}, which one of its earlier calls had set; in a process "
+        "lane each call has its own variables, so if every call needs it, set it in each call or at the top of a module"
+    )
+    return LogMessage("wsaios", logging.WARNING, message, __file__, 0, None, {})
+
+
+def _name_of(variable: ContextVar[Any]) -> str:
+    return "that holds the settings of decimal" if variable is DECIMAL_CONTEXT else repr(storable(variable.name))
+
+
+def _has_changed(variable: ContextVar[Any], value: Any, start: Context) -> bool:
+    if variable is DECIMAL_CONTEXT:
+        return not _reaches_next_call(variable, value)
+    return value is not start.get(variable, _MISSING) and not variable.name.startswith(_OWN_PREFIX)
+
+
+def _reaches_next_call(variable: ContextVar[Any], value: Any) -> bool:
+    """Return whether the next call reads this value too, because an import has set it or because it is the default."""
+    if variable is DECIMAL_CONTEXT:
+        return settings_of(value) == settings_of(variable.get(decimal.DefaultContext))
+    try:
+        return variable.get() is value
+    except LookupError:
+        return False

@@ -1,0 +1,56 @@
+"""Handlers that set context variables. No import here may use `decimal`, or all calls would share its context."""
+
+import asyncio
+import decimal
+import functools
+import importlib
+import sys
+from contextvars import ContextVar
+
+import structlog
+
+from wsaios import GiveUp
+
+USER = ContextVar("user", default="nobody")
+
+
+async def import_in_coroutine():
+    importlib.import_module("money")
+
+
+def import_money(how: str, folder: str):
+    sys.path.append(folder)
+    settings = decimal.getcontext()
+    seen = [settings.prec, settings.rounding, settings.traps[decimal.FloatOperation]]
+    settings.prec = 5
+    if how == "in a coroutine":
+        asyncio.run(import_in_coroutine())
+    elif how == "in a local context":
+        with decimal.localcontext():
+            importlib.import_module("money")
+    else:
+        importlib.import_module("money")
+    if how == "and restore the rounding":
+        settings.rounding = decimal.ROUND_HALF_EVEN
+    return seen
+
+
+@functools.cache
+def load():
+    USER.set("loaded")
+    decimal.getcontext().prec = 50
+
+
+def use_loaded():
+    load()
+    return [USER.get(), decimal.getcontext().prec]
+
+
+def set_in_every_call(user: str):
+    if not user:
+        raise GiveUp("no user")
+    USER.set(user)
+    if user == "alice":
+        with structlog.contextvars.bound_contextvars(user=user):
+            return str(decimal.Decimal(1) / 3)[:4]
+    return user
