@@ -2,6 +2,7 @@
 
 import ctypes
 import re
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from pypdfium2 import raw
@@ -17,6 +18,7 @@ _UNPAINTED: Final = frozenset({raw.FPDF_TEXTRENDERMODE_INVISIBLE, raw.FPDF_TEXTR
 _OUTLINED: Final = frozenset({raw.FPDF_TEXTRENDERMODE_STROKE, raw.FPDF_TEXTRENDERMODE_STROKE_CLIP})
 _BLACK: Final = (0, 0, 0, 255)
 _EMPTY_TEXT_BYTES: Final = 2
+_MAX_FORM_DEPTH: Final = 14
 _MIN_PICTURE_SHARE: Final = 0.3
 _MIN_SIDE_POINTS: Final = 1.0
 _PIXELS_PER_POINT: Final = 1.5
@@ -32,12 +34,27 @@ class _Box(NamedTuple):
     top: float
 
 
+class _Drawn(NamedTuple):
+    """An object of a page. pypdfium2's class for it would take longer to create than the page takes to render.
+
+    Attributes:
+        form: The form that contains it, if any.
+        position: The index on the page of the object, or of its outermost form.
+    """
+
+    handle: Any
+    kind: int
+    is_painted_text: bool
+    form: "_Drawn | None"
+    position: int
+
+
 class _Amount(NamedTuple):
     """An amount's digits and their place. `colour` is red, green, blue and opacity, or None if they are unpainted."""
 
     number: str
     box: _Box
-    object_address: int
+    position: int
     colour: list[int] | None
 
 
@@ -46,10 +63,10 @@ def has_unseen_amount(page: Any, text_page: Any, text: str) -> bool:
 
     It changes the page in memory, which is then only fit to be closed.
     """
-    drawn = list(page.get_objects())
+    drawn = list(_objects_of(page))
     if _is_scan_with_text(page, drawn):
         return False
-    texts = [part for part in drawn if part.type == raw.FPDF_PAGEOBJ_TEXT]
+    texts = [part for part in drawn if part.kind == raw.FPDF_PAGEOBJ_TEXT]
     last_copies = _last_copies(texts, text_page)
     amounts = [_amount_at(match, text_page, last_copies) for match in AMOUNT.finditer(text)]
     painted = [amount for amount in amounts if amount.colour is not None]
@@ -57,41 +74,70 @@ def has_unseen_amount(page: Any, text_page: Any, text: str) -> bool:
     # Letters must not be drawn. That alters the substitute fonts that pdfium shares between documents, and with them
     # the positions of words on the pages that this process reads later.
     for part in texts:
-        raw.FPDFTextObj_SetTextRenderMode(part, raw.FPDF_TEXTRENDERMODE_INVISIBLE)
+        raw.FPDFTextObj_SetTextRenderMode(part.handle, raw.FPDF_TEXTRENDERMODE_INVISIBLE)
     seen = _seen_numbers(page, unpainted)  # a picture or outlines may show them
-    _mark(page, drawn, painted)
+    _mark(page, painted)
     seen |= _seen_numbers(page, painted)
     return any(amount.number not in seen for amount in amounts)
 
 
-def _last_copies(texts: list[Any], text_page: Any) -> dict[int, Any]:
+def _objects_of(page: Any) -> Iterator[_Drawn]:
+    for position in range(raw.FPDFPage_CountObjects(page.raw)):
+        yield from _with_contents(raw.FPDFPage_GetObject(page.raw, position), None, position, 0)
+
+
+def _with_contents(handle: Any, form: _Drawn | None, position: int, depth: int) -> Iterator[_Drawn]:
+    kind = raw.FPDFPageObj_GetType(handle)
+    is_painted_text = kind == raw.FPDF_PAGEOBJ_TEXT and raw.FPDFTextObj_GetTextRenderMode(handle) not in _UNPAINTED
+    drawn = _Drawn(handle, kind, is_painted_text, form, position)
+    yield drawn
+    if kind == raw.FPDF_PAGEOBJ_FORM and depth < _MAX_FORM_DEPTH:
+        for index in range(raw.FPDFFormObj_CountObjects(handle)):
+            yield from _with_contents(raw.FPDFFormObj_GetObject(handle, index), drawn, position, depth + 1)
+
+
+def _last_copies(texts: list[_Drawn], text_page: Any) -> dict[int, _Drawn]:
     """Map each text object's address to the object, or to its last copy in the same place.
 
     pdfium gives the characters of only the first copy, and a viewer shows the last.
     """
-    by_bounds = {part.get_bounds(): part for part in texts if _is_painted(part)}
-    copies = {}
+    edges = [ctypes.c_float() for _ in _Box._fields]
+    placed = []
     for part in texts:
-        last = by_bounds.get(part.get_bounds(), part)
-        is_copy = last is not part and raw.FPDFTextObj_GetText(last, text_page, None, 0) <= _EMPTY_TEXT_BYTES
-        copies[_address(part.raw)] = last if is_copy else part
+        raw.FPDFPageObj_GetBounds(part.handle, *edges)
+        placed.append((b"".join(edges), part))
+    by_bounds = {bounds: part for bounds, part in placed if part.is_painted_text}
+    copies = {}
+    for bounds, part in placed:
+        last = by_bounds.get(bounds, part)
+        is_copy = last is not part and raw.FPDFTextObj_GetText(last.handle, text_page, None, 0) <= _EMPTY_TEXT_BYTES
+        copies[_address(part.handle)] = last if is_copy else part
     return copies
 
 
-def _amount_at(match: re.Match[str], text_page: Any, last_copies: dict[int, Any]) -> _Amount:
+def _amount_at(match: re.Match[str], text_page: Any, last_copies: dict[int, _Drawn]) -> _Amount:
     number = next(_NUMBER.finditer(match.string, *match.span()))
-    lefts, bottoms, rights, tops = zip(*map(text_page.get_charbox, range(*number.span())), strict=True)
-    box = _Box(min(lefts), min(bottoms), max(rights), max(tops))
+    box = _box_around(text_page, range(*number.span()))
     text_object = last_copies[_address(raw.FPDFText_GetTextObject(text_page, number.start()))]
-    return _Amount(number[0], box, _address(text_object.raw), _colour_of(text_object))
+    return _Amount(number[0], box, text_object.position, _colour_of(text_object))
 
 
-def _colour_of(text_object: Any) -> list[int] | None:
-    if not _is_painted(text_object):
+def _box_around(text_page: Any, indexes: range) -> _Box:
+    left, bottom, right, top = (ctypes.c_double() for _ in _Box._fields)
+    boxes = []
+    for index in indexes:
+        raw.FPDFText_GetCharBox(text_page.raw, index, left, right, bottom, top)
+        boxes.append((left.value, bottom.value, right.value, top.value))
+    lefts, bottoms, rights, tops = zip(*boxes, strict=True)
+    return _Box(min(lefts), min(bottoms), max(rights), max(tops))
+
+
+def _colour_of(text_object: _Drawn) -> list[int] | None:
+    if not text_object.is_painted_text:
         return None
     channels = [ctypes.c_uint(channel) for channel in _BLACK]
-    if raw.FPDFTextObj_GetTextRenderMode(text_object) not in _OUTLINED:
-        raw.FPDFPageObj_GetFillColor(text_object, *channels)
+    if raw.FPDFTextObj_GetTextRenderMode(text_object.handle) not in _OUTLINED:
+        raw.FPDFPageObj_GetFillColor(text_object.handle, *channels)
     return [channel.value for channel in channels]
 
 
@@ -102,31 +148,21 @@ def _seen_numbers(page: Any, amounts: list[_Amount]) -> set[str]:
     return {amount.number for amount in amounts if picture.shows_something(amount.box)}
 
 
-def _mark(page: Any, drawn: list[Any], amounts: list[_Amount]) -> None:
+def _mark(page: Any, amounts: list[_Amount]) -> None:
     """Fill the left half of each amount's box with its colour, beneath all that is drawn after it."""
-    ends = {}  # for each object, the index after it or after its outermost form
-    count = 0
-    for part in drawn:
-        if part.container is None:
-            count += 1
-        ends[_address(part.raw)] = count
-    for amount in sorted(amounts, key=lambda amount: ends[amount.object_address], reverse=True):
+    for amount in sorted(amounts, key=lambda amount: amount.position, reverse=True):
         left, bottom, right, top = amount.box
         mark = raw.FPDFPageObj_CreateNewRect(left, bottom, (right - left) / 2, top - bottom)
         raw.FPDFPageObj_SetFillColor(mark, *amount.colour or _BLACK)
         raw.FPDFPath_SetDrawMode(mark, raw.FPDF_FILLMODE_WINDING, False)  # noqa: FBT003 - it has no outline
-        raw.FPDFPage_InsertObjectAtIndex(page, mark, ends[amount.object_address])
+        raw.FPDFPage_InsertObjectAtIndex(page, mark, amount.position + 1)
 
 
 def _address(handle: Any) -> int:
     return ctypes.addressof(handle.contents)
 
 
-def _is_painted(text_object: Any) -> bool:
-    return raw.FPDFTextObj_GetTextRenderMode(text_object) not in _UNPAINTED
-
-
-def _is_scan_with_text(page: Any, drawn: list[Any]) -> bool:
+def _is_scan_with_text(page: Any, drawn: list[_Drawn]) -> bool:
     """Return whether most of a page's text is unpainted on large pictures, or lies beneath them."""
     width, height = page.get_size()
     large_area = _MIN_PICTURE_SHARE * width * height
@@ -134,11 +170,11 @@ def _is_scan_with_text(page: Any, drawn: list[Any]) -> bool:
     texts = 0
     shown_texts = 0
     for part in drawn:
-        if part.type == raw.FPDF_PAGEOBJ_TEXT:
+        if part.kind == raw.FPDF_PAGEOBJ_TEXT:
             texts += 1
-            if _is_painted(part):
+            if part.is_painted_text:
                 shown_texts += 1
-        elif part.type == raw.FPDF_PAGEOBJ_IMAGE:
+        elif part.kind == raw.FPDF_PAGEOBJ_IMAGE:
             area = _area(part)
             picture_area += area
             if area >= large_area:
@@ -148,11 +184,12 @@ def _is_scan_with_text(page: Any, drawn: list[Any]) -> bool:
     return picture_area >= large_area and 2 * shown_texts <= texts
 
 
-def _area(drawn: Any) -> float:
+def _area(drawn: _Drawn) -> float:
     """Return the area of a picture. It fills the unit square, which its matrix and those of its forms scale."""
-    matrix = drawn.get_matrix()
+    matrix = raw.FS_MATRIX()
+    raw.FPDFPageObj_GetMatrix(drawn.handle, matrix)
     area: float = abs(matrix.a * matrix.d - matrix.b * matrix.c)
-    return area if drawn.container is None else area * _area(drawn.container)
+    return area if drawn.form is None else area * _area(drawn.form)
 
 
 class _Picture:
@@ -161,7 +198,7 @@ class _Picture:
     def __init__(self, page: Any) -> None:
         scale = min(_PIXELS_PER_POINT, _MAX_SIDE_PIXELS / max(page.get_size()))
         self._bitmap = page.render(scale=scale, grayscale=True, draw_annots=False)
-        self._pixels = bytes(self._bitmap.buffer)
+        self._pixels = memoryview(self._bitmap.buffer).cast("B")
         self._positions = self._bitmap.get_posconv(page)
 
     def shows_something(self, box: _Box) -> bool:
@@ -173,5 +210,9 @@ class _Picture:
         left, right = sorted(min(max(x, 0), bitmap.width) for x, _ in corners)
         top, bottom = sorted(min(max(y, 0), bitmap.height) for _, y in corners)
         starts = range(top * bitmap.stride, bottom * bitmap.stride, bitmap.stride)
-        shades = b"".join(self._pixels[start + left : start + right] for start in starts)
-        return bool(shades) and max(shades) - min(shades) >= _MIN_CONTRAST
+        shades: set[int] = set()
+        for start in starts:
+            shades.update(self._pixels[start + left : start + right])
+            if shades and max(shades) - min(shades) >= _MIN_CONTRAST:
+                return True
+        return False
