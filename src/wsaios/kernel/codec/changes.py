@@ -8,9 +8,8 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.codec.library_values import is_array_or_table, is_secret
-from wsaios.kernel.codec.records import field_names, fields_of, fields_set
+from wsaios.kernel.codec.records import SCALARS, field_names, fields_of, fields_set
 
-_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _BYTES: Final = (bytes, bytearray, memoryview)
 _CONTAINERS: Final = (dict, list, tuple, set, frozenset)
 _OTHER_VALUE: Final = "would come back with another value"
@@ -49,7 +48,7 @@ def changes_in(value: Any, back: Any, misfit: str = "", *, exact: bool = False) 
     if isinstance(value, _BYTES) != isinstance(back, _BYTES):
         how = f"is {kind.__name__}, and would come back as {type(back).__name__}; correct the return annotation"
         return [Change(value, back, how)]
-    if kind in _SCALARS or isinstance(value, (*_BYTES, Decimal, date, Enum)):
+    if kind in SCALARS or isinstance(value, (*_BYTES, Decimal, date, Enum)):
         comparable = exact or type(back) is kind or (back is not ... and (value is None) != (back is None))
         return [Change(value, back, _OTHER_VALUE)] if comparable and _differs(value, back) else []
     if is_secret(value):
@@ -64,6 +63,7 @@ def changes_in(value: Any, back: Any, misfit: str = "", *, exact: bool = False) 
     changes = [
         change._replace(path=(Key(key, fields is not None), *change.path))
         for key, part, other in _parts(value if fields is None else fields, back)
+        if not _is_same_scalar(part, other)
         for change in changes_in(part, other, misfit, exact=exact)
     ]
     if not changes and ((fields is None and _loses_items(value, back)) or _differs_as_whole(value, back, exact=exact)):
@@ -81,18 +81,23 @@ def _without_caches(kind: type, fields: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def _is_same_scalar(value: Any, back: Any) -> bool:
+    return type(value) in SCALARS and type(back) is type(value) and value == back
+
+
 def _differs(value: Any, back: Any) -> bool:
     return bool(value != back and value == value)  # noqa: PLR0124  # NaT and NaN differ from themselves
 
 
 def _differs_as_whole(value: Any, back: Any, *, exact: bool) -> bool:
     """Return whether two values differ although no part of `value` has changed."""
-    if fields_of(value) is not None:
+    kind: Any = type(value)
+    if field_names(kind) is not None:
         return _model_state(value) != _model_state(back) if exact else back is None
-    if not exact or is_array_or_table(type(value)) or isinstance(value, Iterator):
+    if not exact or is_array_or_table(kind) or isinstance(value, Iterator):
         return False
     if isinstance(value, dict | list | tuple):
-        same_kind = all(isinstance(value, kind) == isinstance(back, kind) for kind in (dict, list, tuple))
+        same_kind = all(isinstance(value, base) == isinstance(back, base) for base in (dict, list, tuple))
         return not same_kind or len(value) != len(back)
     if isinstance(value, set | frozenset) and value == back:
         return {item: fields_set(item) for item in value} != {item: fields_set(item) for item in back}

@@ -9,9 +9,8 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.codec.records import field_names, field_value, fields_set, fields_with_own_form
+from wsaios.kernel.codec.records import SCALARS, field_names, field_value, fields_set, fields_with_own_form
 
-_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _VALUE: Final = "value"
 
 
@@ -102,7 +101,7 @@ def _add_fields(values: Mapping[str, object], table: dict[_Entry, int]) -> tuple
 def _add(value: Any, table: dict[_Entry, int]) -> int:
     """Add the entries for a value to the table, and return the number of its own."""
     kind: Any = type(value)
-    if kind in _SCALARS:
+    if kind in SCALARS:
         return 0
     if isinstance(value, dict | list | tuple):
         if is_built_in(value):

@@ -5,6 +5,7 @@ None of these libraries is imported: a value or annotation can only come from on
 
 import json
 import sys
+from functools import lru_cache
 from typing import Any, Final, get_args, get_origin
 
 import msgspec
@@ -41,7 +42,7 @@ def from_builtin(annotation: Any, value: Any) -> Any:
     Raises:
         TypeError, ValueError: the value does not fit, or `can_build` is false for the annotation.
     """
-    kind = get_origin(annotation) or annotation
+    kind = annotation if isinstance(annotation, type) else get_origin(annotation) or annotation
     if is_pydantic_model(kind):
         # Strict models accept dates and UUIDs as strings only in JSON.
         parse = getattr(kind, "model_validate_json", None) or kind.parse_raw
@@ -73,6 +74,11 @@ def scalar_type(kind: Any) -> type | None:
 
 def is_pydantic_model(kind: Any) -> bool:
     """Return whether `kind` is a model class of pydantic 1 or 2."""
+    return isinstance(kind, type) and _is_model_class(kind)
+
+
+@lru_cache(maxsize=1024)
+def _is_model_class(kind: type) -> bool:
     return _is_from(kind, "pydantic.main", "BaseModel") or _is_from(kind, "pydantic.v1.main", "BaseModel")
 
 

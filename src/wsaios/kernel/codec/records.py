@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.codec.library_values import is_pydantic_model
 
+SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 ROOT: Final = "__root__"
 """Stands for the key of a root model's only field, whose JSON form is that of the whole model."""
 _SERIALIZERS: Final = frozenset({"PlainSerializer", "WrapSerializer"})
@@ -68,8 +69,8 @@ def fields_set(value: Any) -> set[str] | None:
     """Return the set in which a model of pydantic keeps the names of its set fields, or None for any other value."""
     if not is_pydantic_model(type(value)):
         return None
-    names: set[str] = value.model_fields_set if hasattr(value, "model_fields_set") else value.__fields_set__
-    return names
+    names: set[str] | None = getattr(value, "model_fields_set", None)
+    return value.__fields_set__ if names is None else names
 
 
 def field_value(record: Any, name: str) -> Any:

@@ -5,13 +5,14 @@ A class is taken only from the handler's annotations, so a hint cannot make a wo
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any, get_args, get_origin
 
 import msgspec
 from msgspec.structs import force_setattr
 
 from wsaios.kernel.codec.hints import NO_HINT, Hint
-from wsaios.kernel.codec.records import ROOT, field_names, field_types, field_value, fields_set
+from wsaios.kernel.codec.records import ROOT, SCALARS, field_names, field_types, field_value, fields_set
 from wsaios.kernel.codec.typed import converter_of, members
 
 
@@ -21,7 +22,8 @@ def restored(value: Any, plain: Any, options: Sequence[Any], hint: Hint) -> Any:
         return value
     if hint.items:
         return _with_items(value, plain, options, hint.items)
-    own = _own_class(options, hint)
+    is_only_option = len(options) == 1 and options[0] is type(value)
+    own = None if is_only_option else _own_class(options, hint)
     if own is not None and type(value) is not (get_origin(own) or own):
         value = _rebuilt(value, plain, own, hint)
     kind: Any = type(value)
@@ -59,18 +61,24 @@ def _rebuilt(value: Any, plain: Any, own: Any, hint: Hint) -> Any:
 
 
 def _restore_fields(record: Any, plain: Any, names: dict[str, str], hint: Hint) -> None:
-    if (given := fields_set(record)) is not None:
-        given.difference_update(names.get(key, key) for key in hint.unset)
-    if not isinstance(plain, dict):
+    if hint.unset and (given := fields_set(record)) is not None:
+        for key in hint.unset:
+            given.discard(names.get(key, key))
+    if not hint.fields or not isinstance(plain, dict):
         return
     kind: Any = type(record)
     assign = force_setattr if isinstance(record, msgspec.Struct) else object.__setattr__
     for key in hint.fields.keys() & names.keys() & plain.keys():
         name = names[key]
         before = field_value(record, name)
-        after = restored(before, plain[key], members(field_types(kind).get(name, Any)), hint.fields[key])
+        after = restored(before, plain[key], _field_options(kind, name), hint.fields[key])
         if after is not before:
             assign(record, name, after)
+
+
+@lru_cache(maxsize=4096)
+def _field_options(kind: Any, name: str) -> tuple[Any, ...]:
+    return members(field_types(kind).get(name, Any))
 
 
 def _with_items(value: Any, plain: Any, options: Sequence[Any], hints: list[Hint]) -> Any:
@@ -97,6 +105,8 @@ def _with_items(value: Any, plain: Any, options: Sequence[Any], hints: list[Hint
 
 def _is_reordered(items: Sequence[Any], plain_items: Sequence[Any]) -> bool:
     """Return whether the first item that differs from the JSON value at its position matches another one."""
+    if len(items) == 1:
+        return False
     for item, plain_item in zip(items, plain_items, strict=True):
         if not _matches(item, plain_item):
             return any(_matches(item, other) for other in plain_items)
@@ -106,10 +116,10 @@ def _is_reordered(items: Sequence[Any], plain_items: Sequence[Any]) -> bool:
 def _matches(value: Any, plain: Any) -> bool:
     """Return whether a value may have been converted from `plain`. This runs none of the user's serializers."""
     kind: Any = type(value)
+    if kind in SCALARS:
+        return bool(value == plain)
     if (names := field_names(kind)) is not None:
-        if ROOT in names:
-            return _matches(field_value(value, names[ROOT]), plain)
-        value = {key: field_value(value, name) for key, name in names.items()}
+        return _record_matches(value, names, plain)
     if isinstance(value, dict) and isinstance(plain, dict):
         return all(_matches(value[key], plain[key]) for key in value.keys() & plain.keys())
     if isinstance(value, list | tuple) and isinstance(plain, list):
@@ -118,6 +128,23 @@ def _matches(value: Any, plain: Any) -> bool:
         return isinstance(value, set | frozenset) or msgspec.to_builtins(value) == plain
     except TypeError:  # only its library knows its JSON form
         return True
+
+
+def _record_matches(record: Any, names: dict[str, str], plain: Any) -> bool:
+    if ROOT in names:
+        return _matches(field_value(record, names[ROOT]), plain)
+    if not isinstance(plain, dict):
+        return _matches({key: field_value(record, name) for key, name in names.items()}, plain)
+    stored = getattr(record, "__dict__", {})
+    for key, name in names.items():
+        if key not in plain:
+            continue
+        # This runs for every field of every item, so the usual ones are compared without a call.
+        field = stored[name] if name in stored else field_value(record, name)
+        matches = field == plain[key] if type(field) in SCALARS else _matches(field, plain[key])
+        if not matches:
+            return False
+    return True
 
 
 def _items(container: Any) -> Sequence[Any]:

@@ -10,9 +10,8 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from wsaios.kernel.codec.hints import Hint
-from wsaios.kernel.codec.records import ROOT, field_names, field_value, fields_set
+from wsaios.kernel.codec.records import ROOT, SCALARS, field_names, field_value, fields_set
 
-_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _ITEM: Final = "[...]"
 _MAX_WARNINGS: Final = 1000
 _MESSAGE: Final = (
@@ -68,12 +67,12 @@ def _model_fields(value: Any, place: str) -> Iterator[tuple[str, bool]]:
     kind: Any = type(value)
     if isinstance(value, dict | list | tuple | set | frozenset):
         for item in value.values() if isinstance(value, dict) else value:
-            if type(item) not in _SCALARS:
+            if type(item) not in SCALARS:
                 yield from _model_fields(item, place + _ITEM)
     elif (names := field_names(kind)) is not None:
         given = fields_set(value)
         for key, name in names.items():
             if given is not None:
                 yield f"{place}.{key}", name in given
-            if type(field := field_value(value, name)) not in _SCALARS:
+            if type(field := field_value(value, name)) not in SCALARS:
                 yield from _model_fields(field, f"{place}.{key}")
