@@ -121,6 +121,7 @@ FILES = {
     "messages.jsonl": lines([{"messages": BODY["messages"]}]),
     "right.csv": b"id,vendor\na,Acme\nb,Bolt\n",
     "examples.csv": "text,topic\nHallo,Grüße\na b,two words\nc,-1\n".encode(),
+    "twelve.jsonl": lines([{"text": f"text {number}", "topic": "ab"[number % 2]} for number in range(12)]),
     "note.md": "# Grüße\n".encode(),
     "note.html": b"<h1>Order</h1><p>Two lamps</p>",
     "openai.jsonl": lines([{"custom_id": "a", "method": "POST", "url": "/v1/chat/completions", "body": BODY}]),
@@ -196,6 +197,13 @@ COMMANDS = {
     "examples, embeddings": f"rows.jsonl --model vectors --prompt '{{text}}' {EXAMPLES}",
 }
 """The arguments of ``wsaios batch run``."""
+
+FOLDS = "--examples twelve.jsonl --examples-column topic --folds 2"
+COMMANDS_WITH_FOLDS = {
+    "chat": f"rows.jsonl {ASK} {FOLDS}",
+    "embeddings": f"rows.jsonl --model vectors --prompt '{{text}}' {FOLDS}",
+}
+"""The commands that also store a batch for each fold."""
 
 REQUESTS = {
     name: COMMANDS[name]

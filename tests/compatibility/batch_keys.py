@@ -104,6 +104,11 @@ def command(ledger, name):
     return found
 
 
+def command_with_folds(ledger, name):
+    run(ledger, cases.COMMANDS_WITH_FOLDS[name])
+    return sorted(identities(ledger), key=lambda identity: identity["stored_key"])
+
+
 def requests(ledger, name):
     """Return the digests under which answers are reused and cached, and the fingerprints of the models."""
     models = {}
@@ -192,7 +197,12 @@ async def post_files(ledger):
     return {name: {field: each[field] for field in each.keys() - unused} for name, each in found.items()}
 
 
-SINGLE = {"batch run": (command, cases.COMMANDS), "requests": (requests, cases.REQUESTS), "map": (call, cases.CALLS)}
+SINGLE = {
+    "batch run": (command, cases.COMMANDS),
+    "requests": (requests, cases.REQUESTS),
+    "map": (call, cases.CALLS),
+    "folds": (command_with_folds, cases.COMMANDS_WITH_FOLDS),
+}
 """The entry points that get a new ledger for each case."""
 SHARED = {
     "submit_many": submit_many,
