@@ -11,6 +11,7 @@ def search_measures(*, quick: bool) -> list[Measure]:
         *(_trials(name, seeds) for name in names),
         *(_few_trials(name, 1 if quick else 100, 24) for name in names),
         *(_drift(name, seeds, cycles) for name in names[1:]),
+        *(_late_scores(name, seeds, cycles // 2) for name in (names[1:] if quick else ("optuna", *names[1:]))),
     ]
 
 
@@ -33,6 +34,18 @@ def _few_trials(sampler: str, seeds: int, trials: int) -> Measure:
     figures = tuple(Figure(space, f"{title}, {space}: {sampler}", "%") for space in ("numbers", "choices", "mixed"))
     size: dict[str, int | str] = {"kind": "few", "sampler": sampler, "seeds": seeds, "trials": trials}
     return Measure(f"few_trials.{sampler}", "search", figures, size, durable=False, repeats_itself=True)
+
+
+def _late_scores(sampler: str, seeds: int, cycles: int) -> Measure:
+    name = "Optuna's TPE" if sampler == "optuna" else sampler
+    titles = {"earned": f"points earned in {cycles} cycles", "best": "points of the best setting"}
+    figures = tuple(
+        Figure(f"{space}_{key}", f"late scores, {title}, mean of {seeds} seeds, {space}: {name}", "")
+        for space in ("numbers", "choices", "mixed")
+        for key, title in titles.items()
+    )
+    size: dict[str, int | str] = {"sampler": sampler, "seeds": seeds, "cycles": cycles}
+    return Measure(f"late_scores.{sampler}", "late_scores", figures, size, durable=False, repeats_itself=True)
 
 
 def _drift(sampler: str, seeds: int, cycles: int) -> Measure:

@@ -70,7 +70,7 @@ def best_accuracy(sampler: SamplerName, space: dict[str, Any], seed: int, trials
     The optimum has 90 %. Each of the three parameters takes off up to 20 points, by its distance from its best value.
     """
     rng = Random(seed)
-    distances = {name: _distance_from_best(values, rng) for name, values in space.items()}
+    distances = {name: distance_from_best(values, rng) for name, values in space.items()}
 
     def accuracy(params: dict[str, Any]) -> float:
         return BEST_ACCURACY - 0.2 * sum(distance(params[name]) for name, distance in distances.items())
@@ -78,7 +78,7 @@ def best_accuracy(sampler: SamplerName, space: dict[str, Any], seed: int, trials
     return pursue(accuracy, space, rng, trials, sampler=sampler)[0]
 
 
-def _distance_from_best(values: list[str] | dict[str, float], rng: Random) -> Callable[[Any], float]:
+def distance_from_best(values: list[str] | dict[str, float], rng: Random) -> Callable[[Any], float]:
     """Choose the best value of a parameter. Return a function that gives 0 for that value, and 1 for the worst."""
     if isinstance(values, list):
         ranking = rng.sample(values, len(values))

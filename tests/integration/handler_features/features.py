@@ -79,6 +79,14 @@ async def components(_context, key):
     return [scheduler.state.get(f"{key}.a"), scheduler.relations.entity(key)]
 
 
+async def feedback(_context, goal, task_id):
+    try:
+        scheduler.goals.feedback(task_id, rank=3)
+    except errors.UnknownCycle:
+        return "unknown"
+    return scheduler.goals.get(goal)["desc"]
+
+
 async def locked_count(context, key):
     async with scheduler.lock(key) as lock:
         before = context.state.get(key, 0)

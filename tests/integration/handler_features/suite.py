@@ -8,6 +8,7 @@ import pytest
 
 from tests.integration.cluster.helpers import TIMEOUT_S
 from tests.integration.handler_features.sites import HANDLERS, run
+from tests.polling import eventually
 from wsaios import Limit
 
 
@@ -31,6 +32,17 @@ class EveryLane:
         assert (value, scheduler.state.get(key)) == (1, {"a": 1})
         assert entity
         assert entity == scheduler.relations.entity(key)
+
+    async def test_feedback_reaches_only_the_goals_of_the_calls_tenant(self, scheduler, handler):
+        key = new_key()
+        options = {"metric": "feedback.rank", "strategies": [{"actions": ["double"], "params": {"number": 1}}]}
+        goal = scheduler.goals.add(key, tenant=key, feedback=True, cadence_s=3600, **options)
+        (cycle,) = await eventually(lambda: scheduler.goal_cycles(goal), bool)
+        given = {"goal": goal, "task_id": cycle.tasks[0]}
+        assert await run(scheduler, handler, "feedback", given, tenant=new_key()) == "unknown"
+        assert await run(scheduler, handler, "feedback", given, tenant=key) == key
+        await eventually(lambda: scheduler.goals.get(goal), lambda view: view["value"] == 3)
+        scheduler.goals.finish(goal)
 
     async def test_a_lock_has_one_holder_at_a_time(self, scheduler, handler):
         key = new_key()

@@ -59,3 +59,34 @@ def test_a_tenant_extends_its_expired_goal_and_lists_the_settings(served):
     assert [(setting["actions"], setting["trials"]) for setting in settings] == [(["add"], 1)]
     assert ok(http.post("/goals", json={"desc": "Sum", **later}), 201)["options"] == options | later
     problem(http.post("/goals", json={"desc": "Another", **later}), 403)
+
+
+def test_only_its_tenant_sends_feedback_for_a_goal(served):
+    http, other = (served.client(served.new_key(unique(), "operator")) for _ in range(2))
+    options = {"metric": "feedback.rank", "feedback": True, "sampler": "bandit", "strategies": ADD}
+    path = f"/goals/{ok(http.post('/goals', json={'desc': 'Rank', 'cadence_s': 3600, **options}), 201)['id']}"
+    while not (cycles := ok(http.get(f"{path}/cycles"))["items"]):
+        pass
+    report = {"task_id": cycles[0]["tasks"][0], "values": {"rank": 3}}
+    problem(other.post("/goals/feedback", json=report), 404)
+    problem(http.post("/goals/feedback", json=report | {"values": {"clicks": 3}}), 422)
+    assert ok(http.get(path))["awaiting_feedback"] == 1
+    assert http.post("/goals/feedback", json=report).status_code == 204
+    assert [setting["score"] for setting in ok(http.get(f"{path}/settings"))["settings"]] == [3]
+    # Without the option, this metric would be a key of the state.
+    problem(http.patch(path, json={"feedback": False}), 403)
+
+
+def test_a_tenants_changes_follow_its_rules_and_outlast_the_next_declaration(served):
+    http = served.client(served.new_key(unique(), "operator"))
+    options = {"metric": "result", "sampler": "bandit", "strategies": ADD}
+    declaration = {"desc": "Sum", "cadence_s": 3600, "direction": "down", **options}
+    path = f"/goals/{ok(http.post('/goals', json=declaration), 201)['id']}"
+    problem(http.patch(path, json={"metric": "site.score"}), 403)
+    problem(http.patch(path, json={"strategies": None}), 403)
+    for invalid in ({"strategies": [{"actions": ["os:getcwd"]}]}, {"tenant": "x"}, {"priority": "x"}, {"goal": 1}, {}):
+        problem(http.patch(path, json=invalid), 422)
+    assert ok(http.patch(path, json={"direction": "up"}))["options"] == options
+    ok(http.post("/goals", json={"desc": "Sum", "budget": {"cost": 4}}), 201)
+    assert ok(http.post("/goals", json=declaration), 201)["options"] == options | {"budget": {"cost": 4}}
+    assert "removed its metric" in ok(http.post("/goals", json={"desc": "Sum", "strategies": ADD}), 201)["warning"]

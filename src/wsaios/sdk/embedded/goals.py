@@ -74,7 +74,8 @@ class SchedulerGoals(ComponentProxy):
         report = report_of(task_id, values)
         request = requests.GoalFeedback([report], _confining_tenant())
         if self._binding.is_current():
-            accepted = self._wiring.feedback.check_now(report, request.tenant)
+            reads = self._wiring.reads.on_standby() if self._on_standby() else self._wiring.reads.blocking
+            accepted = self._wiring.feedback.check_now(report, request.tenant, reads)
             # After a takeover, a report must not overtake those that are still being forwarded.
             if self._on_standby() or (self._forwarding is not None and not self._forwarding.done()):
                 self._forward(request)

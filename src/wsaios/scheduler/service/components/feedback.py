@@ -14,7 +14,7 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.change import Change, Sink
 from wsaios.kernel.ports.components import Goals
 from wsaios.kernel.ports.events import Barrier
-from wsaios.kernel.ports.ledger import ById, RecordsByKey
+from wsaios.kernel.ports.ledger import ById, Reads, RecordsByKey
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -42,7 +42,7 @@ class FeedbackService:
         """
         if len(reports) > MAX_REPORTS:
             raise InvalidInput("feedback", f"a request may have at most {MAX_REPORTS:,} reports")
-        cycles = await self._reads.in_thread(self._find_cycles, reports)
+        cycles = await self._reads.in_thread(_find_cycles, self._reads.blocking, reports)
         accepted, refusals = self._check(reports, cycles, tenant, skips_unread=skips_unread)
         self.accept(accepted)
         try:
@@ -55,9 +55,9 @@ class FeedbackService:
             raise Unacknowledged(str(error)) from error
         return refusals
 
-    def check_now(self, report: Report, tenant: str) -> Accepted:
+    def check_now(self, report: Report, tenant: str, reads: Reads) -> Accepted:
         """Check a report for a caller that cannot await. It blocks for a look-up by key, and raises a refusal."""
-        accepted, refusals = self._check([report], self._find_cycles([report]), tenant, skips_unread=False)
+        accepted, refusals = self._check([report], _find_cycles(reads, [report]), tenant, skips_unread=False)
         if refusals:
             raise refusals[0].error()
         return accepted
@@ -93,28 +93,31 @@ class FeedbackService:
                 accepted.append((cycle, values))
         return accepted, refusals
 
-    def _find_cycles(self, reports: Sequence[Report]) -> dict[str, CycleRef]:
-        """Return the cycles by the ids that name them. It blocks."""
-        ids = {report.task_id for report in reports if _ID.fullmatch(report.task_id)}
-        cycles = self._look_up(ids)
-        if missing := ids - cycles.keys():
-            # A workflow's step gets its own entry only when it ends, which may also happen between these queries.
-            runs = self._runs_of_unfinished_steps(missing)
-            cycles |= self._look_up({*missing, *runs.values()})
-            cycles |= {step: cycles[run] for step, run in runs.items() if run in cycles}
-        return cycles
 
-    def _look_up(self, ids: Iterable[str]) -> dict[str, CycleRef]:
-        records = self._reads.blocking.asked(RecordsByKey(CYCLE_IDS, tuple(ids), now_us=0)).records
-        return {record.key: msgspec.json.decode(record.value, type=CycleRef) for record in records}
+def _find_cycles(reads: Reads, reports: Sequence[Report]) -> dict[str, CycleRef]:
+    """Return the cycles by the ids that name them. It blocks."""
+    ids = {report.task_id for report in reports if _ID.fullmatch(report.task_id)}
+    cycles = _look_up(reads, ids)
+    if missing := ids - cycles.keys():
+        # A workflow's step gets its own entry only when it ends, which may also happen between these queries.
+        runs = _runs_of_unfinished_steps(reads, missing)
+        cycles |= _look_up(reads, {*missing, *runs.values()})
+        cycles |= {step: cycles[run] for step, run in runs.items() if run in cycles}
+    return cycles
 
-    def _runs_of_unfinished_steps(self, ids: Iterable[str]) -> dict[str, str]:
-        numbers = []
-        for task_id in ids:
-            with suppress(ValueError):
-                numbers.append(decode(task_id))
-        tasks = self._reads.blocking.asked(ById(tuple(sorted(numbers)))).tasks
-        return {encode(task.id): encode(task.body.step[0], "run") for task in tasks if task.body.step}
+
+def _look_up(reads: Reads, ids: Iterable[str]) -> dict[str, CycleRef]:
+    records = reads.asked(RecordsByKey(CYCLE_IDS, tuple(ids), now_us=0)).records
+    return {record.key: msgspec.json.decode(record.value, type=CycleRef) for record in records}
+
+
+def _runs_of_unfinished_steps(reads: Reads, ids: Iterable[str]) -> dict[str, str]:
+    numbers = []
+    for task_id in ids:
+        with suppress(ValueError):
+            numbers.append(decode(task_id))
+    tasks = reads.asked(ById(tuple(sorted(numbers)))).tasks
+    return {encode(task.id): encode(task.body.step[0], "run") for task in tasks if task.body.step}
 
 
 def _flaw(values: Mapping[str, float | str], names: Sequence[str]) -> str:
