@@ -8,6 +8,13 @@ _CONNECTIONS: Final = 128
 _STREAMS: Final = 50
 _FRONT_ENDS: Final = 1
 """The figures are measured on two cores, and the leader needs one."""
+_CALLS: Final = {
+    "task": "submit a task",
+    "wait": "submit a task and wait for its result",
+    "run": "start a run",
+    "grpc_task": "submit a task over gRPC",
+    "grpc_wait": "submit a task and wait for its result over gRPC",
+}
 
 
 def request_measures(*, quick: bool) -> list[Measure]:
@@ -17,6 +24,11 @@ def request_measures(*, quick: bool) -> list[Measure]:
         _front_ends("task", "a task", 2_048 if quick else 32_768, _CONNECTIONS),
         _front_ends("chat", "a chat", 1_024 if quick else 16_384, _CONNECTIONS),
         _front_ends("stream", "a streamed token", 2_000 if quick else 60_000, _STREAMS),
+        _traces(2_048 if quick else 16_384),
+        _calls("SQLite", 1_024 if quick else 6_144),
+        _calls("PostgreSQL", 1_024 if quick else 6_144),
+        _ramp("SQLite", quick=quick),
+        _ramp("PostgreSQL", quick=quick),
         _start_up(1 if quick else 9),
     ]
 
@@ -29,6 +41,50 @@ def _task_cpu(n: int) -> Measure:
     )
     size: dict[str, int | str] = {"kind": "task", "n": n, "connections": _CONNECTIONS, "front_ends": 0}
     return Measure("service.task_cpu", "request_cpu", figures, size)
+
+
+def _traces(n: int) -> Measure:
+    baseline = Baseline("without traces", key="baseline_leader_us")
+    figures = (
+        Figure("leader_us", "CPU time of a durable POST /tasks, with 1 % of traces", "µs", baseline),
+        Figure(baseline.key, "the same without traces", "µs", detail=True),
+    )
+    size: dict[str, int | str] = {"kind": "task", "n": n, "connections": _CONNECTIONS, "front_ends": 0, "percent": 1}
+    return Measure("service.traces", "request_cpu", figures, size)
+
+
+def _calls(database: str, n: int) -> Measure:
+    empty = Baseline("an empty route", key="empty_us")
+    figures = []
+    for kind, subject in _CALLS.items():
+        figures.append(Figure(f"{kind}_us", f"{subject}, on {database}: the leader's CPU time", "µs", empty))
+        figures.append(Figure(f"{kind}_per_s", f"{subject}, on {database}: rate", "/s"))
+        figures.append(Figure(f"{kind}_p99_ms", f"{subject}, on {database}: p99", "ms", detail=True))
+    figures.append(Figure(empty.key, "CPU time of GET /healthz", "µs", detail=True))
+    size: dict[str, int | str] = {"n": n, "connections": _CONNECTIONS}
+    on_postgres = database == "PostgreSQL"
+    name = "service.calls.postgres" if on_postgres else "service.calls.sqlite"
+    return Measure(name, "service_calls", tuple(figures), size, postgres=on_postgres)
+
+
+def _ramp(database: str, *, quick: bool) -> Measure:
+    callers = 500 if quick else 10_000
+    subject = f"a ramp to {callers:,} callers, on {database}"
+    figures = (
+        Figure("p99_ms", f"{subject}: p99 of a submission", "ms"),
+        Figure("per_s", f"{subject}: rate", "/s"),
+        Figure("probe_ms", f"{subject}: slowest probe of /healthz", "ms"),
+        Figure("peak_mib", f"{subject}: the service's peak memory", "MiB"),
+    )
+    # A quick run only checks the measure, perhaps on a busy machine.
+    size: dict[str, int | str] = {
+        "callers": callers,
+        "stage_ms": 200 if quick else 1_500,
+        "probe_limit_s": 100 if quick else 5,
+    }
+    on_postgres = database == "PostgreSQL"
+    name = "service.ramp.postgres" if on_postgres else "service.ramp.sqlite"
+    return Measure(name, "ramp", figures, size, postgres=on_postgres)
 
 
 def _front_ends(kind: str, subject: str, n: int, connections: int) -> Measure:

@@ -89,9 +89,9 @@ def own_cpu_s() -> float:
     return sum(each.ru_utime + each.ru_stime for each in used)
 
 
-def memory_bytes(what: str) -> int:
-    """Return this process's current (``"VmRSS"``) or peak (``"VmHWM"``) memory, or 0 if unavailable."""
-    line = _line("/proc/self/status", what)
+def memory_bytes(what: str, pid: int | str = "self") -> int:
+    """Return a process's current (``"VmRSS"``) or peak (``"VmHWM"``) memory, or 0 if unavailable."""
+    line = _line(f"/proc/{pid}/status", what)
     return int(line.split()[0]) * 1024 if line else 0
 
 

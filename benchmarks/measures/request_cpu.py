@@ -1,7 +1,6 @@
-"""Measure the CPU time of `wsaios serve` for a request: against an empty route, or with front ends against none."""
+"""Measure the CPU time of `wsaios serve` for a request: against an empty route, or against a plainer service."""
 
 import os
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -13,15 +12,15 @@ import msgspec
 
 from benchmarks.comparison.cpu_time import process_cpu_s, tree, tree_cpu_s
 from benchmarks.harness.chat_server import chat_server
+from benchmarks.harness.collector import tracing_config
 from benchmarks.harness.figures import Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job
 from benchmarks.measures.gateway import CHAT
-from benchmarks.measures.service import HANDLER, TASK, http_request, load, served, submitter_key
+from benchmarks.measures.service import HANDLER, TASK, http_request, load, served, submitter_key, wait_for_tasks
 from benchmarks.measures.streams import ENVIRONMENT, TOKEN_MS, stream_all
 
 _ROUNDS: Final = 8
-_POLL_S: Final = 0.05
 
 
 class _Service:
@@ -47,20 +46,11 @@ class _Service:
         else:
             taken_s = run(stream_all(self._port, self._key, self._connections, self._each), "uvloop")
         self._tasks += self._connections * (1 if kind == "stream" else self._each)
-        self._wait_for_tasks()
+        wait_for_tasks(self._admin, self._tasks)
         return taken_s
 
     def _load(self, request: bytes, status: bytes) -> float:
         return run(load(self._port, request, status, self._connections, self._each), "uvloop")
-
-    def _wait_for_tasks(self) -> None:
-        while True:
-            time.sleep(_POLL_S)
-            overview = self._admin.get("/api/v1/overview").json()
-            if not any(overview["live"].values()):
-                break
-        if overview["ended"].get("succeeded") != self._tasks:
-            raise AssertionError(f"{self._tasks} tasks were acknowledged, but the ledger has {overview['ended']}")
 
 
 @dataclass
@@ -93,8 +83,8 @@ class _Case:
 def measure(job: Job) -> Values:
     """Send `n` requests of a `kind`, or stream `n` tokens, over `connections` connections, and as many to a baseline.
 
-    With `front_ends`, the baseline is a second service without any. Otherwise it is an empty route of the same service.
-    The two alternate. A task's CPU time includes running it.
+    With `front_ends` or a `percent` of traces, the baseline is a second service without any. Otherwise it is an empty
+    route of the same service. The two alternate. A task's CPU time includes running it.
     """
     kind = job.string("kind")
     connections = job.number("connections")
@@ -107,6 +97,10 @@ def measure(job: Job) -> Values:
         alone = stack.enter_context(_service(job, config, 0, each))
         if front_ends := job.number("front_ends"):
             measured = _Case(stack.enter_context(_service(job, config, front_ends, each)), kind)
+            baseline = _Case(alone, kind)
+        elif traced := stack.enter_context(tracing_config(int(job.size.get("percent", 0)))):
+            traced_job = msgspec.structs.replace(job, url=job.ledger("traced"))
+            measured = _Case(stack.enter_context(_service(traced_job, traced, 0, each)), kind)
             baseline = _Case(alone, kind)
         else:
             measured = _Case(alone, kind)

@@ -20,6 +20,7 @@ _ADMIN_KEY: Final = "the-admin-key-of-the-benchmark-0123456789"
 HANDLER: Final = "benchmarks.measures.throughput:noop"
 TASK: Final = f'{{"handler": "{HANDLER}", "arguments": {{"i": 1}}}}'
 _ROUNDS: Final = 4
+_POLL_S: Final = 0.05
 _LENGTH: Final = re.compile(rb"content-length: (\d+)")
 
 
@@ -67,6 +68,17 @@ def served(job: Job, *arguments: str, launcher: Sequence[str] = (sys.executable,
 def submitter_key(admin: httpx.Client) -> str:
     """Create and return the key of a submitter of an ordinary tenant."""
     return str(admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"])
+
+
+def wait_for_tasks(admin: httpx.Client, acknowledged: int) -> None:
+    """Wait until no task is unfinished, and check that as many have succeeded as were acknowledged."""
+    while True:
+        time.sleep(_POLL_S)
+        overview = admin.get("/api/v1/overview").json()
+        if not any(overview["live"].values()) and not overview["runs"].get("running"):
+            break
+    if overview["ended"].get("succeeded") != acknowledged:
+        raise AssertionError(f"{acknowledged} tasks were acknowledged, but the ledger has {overview['ended']}")
 
 
 def http_request(route: str, key: str, body: str = "") -> bytes:
