@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from wsaios.sdk.embedded.scheduler import Scheduler
     from wsaios.transport.cluster.membership import Membership
 
-_NO_CHAT_MODEL: Final = """no chat model is configured; to run prompts, add one to wsaios.toml and start again:
+_NO_CHAT_MODEL: Final = """no chat model is configured; only prompts need one. Add it to wsaios.toml and restart:
   [models.chat]
   model = "gpt-6-luna"  # its key is read from OPENAI_API_KEY; for another server, add base_url"""
 

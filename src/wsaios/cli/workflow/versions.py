@@ -72,7 +72,7 @@ def versions(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOp
 
 @published.command()
 def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """Show the differences between the canonical forms of two definitions."""
+    """Show the differences between the canonical forms of two definitions, such as etl@1 and etl@2."""
     with open_client(ledger, as_json=as_json) as client:
         from difflib import unified_diff
 
