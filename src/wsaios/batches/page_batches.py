@@ -55,7 +55,11 @@ class PageBatches:
         self._warn = warn
 
     async def recognise(self, pages: Sequence[ScannedPage]) -> list[tuple[str, Document]]:
-        """Do what `Recognise` says. Raises `ModelUnavailable` if the task of a page fails."""
+        """Return each page's key with its text, or with the reason why it has no picture.
+
+        Raises:
+            ModelUnavailable: the task of a page has failed.
+        """
         self._display.note(f"recognising {amount(len(pages), 'page')}, at some seconds for each")
         self._display.phase("recognise", len(pages))
         texts: list[tuple[str, Document]] = []
@@ -73,7 +77,7 @@ class PageBatches:
                 texts += await self._run(pictures, _PageProgress(self._display, len(texts)))
         return texts
 
-    async def serving(self, plan: Callable[[Recognise], T]) -> T:
+    async def plan_with_ocr(self, plan: Callable[[Recognise], T]) -> T:
         """Call a planner in a thread, and recognise its pages on this event loop. Cancelling this stops them."""
         loop = asyncio.get_running_loop()
         tasks: list[asyncio.Task[list[tuple[str, Document]]]] = []

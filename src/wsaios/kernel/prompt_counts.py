@@ -7,8 +7,13 @@ conclusion.
 Whole prompts share a count too, by chance or because a text was split by tokens. So a difference in length is clear
 only if the bytes per token of the batch's other prompts do not explain it.
 
-The shared count must be near a multiple of 512, or at least 2,000. The lengths must differ by 300 bytes, and by 5 % or
-20 % respectively. A prompt that is twice as long as another needs no further evidence.
+For example, a server reports 1,000 tokens for a prompt of 4,000 bytes, and 4,096 for prompts of both 17,000 and 20,000
+bytes. Those two count as cut, because:
+
+- 4,096 is near a multiple of 512. Any other count would have to be at least 2,000.
+- Their lengths differ by at least 300 bytes and 5 %. Any other count would need 20 %.
+- At 4 bytes per token and with a margin of 5 %, 4,096 tokens explain only 17,203 bytes. This would not be needed if one
+  prompt were twice as long as the other.
 """
 
 from typing import Final, NamedTuple

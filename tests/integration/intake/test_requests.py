@@ -132,7 +132,7 @@ async def test_another_session_with_the_number_of_a_lost_one_is_left_running(
     await client.submit("echo", {})
     other = await asyncpg.connect(postgres.url())
     await link.rows("ends_from")
-    # No server can be had to count so far.
+    # Simulate a reused process id.
     link._lost.append((other.get_server_pid(), datetime(2026, 1, 1, tzinfo=UTC)))  # noqa: SLF001  # see above
     await asyncio.gather(link.settle(), link.settle())
     assert await other.fetchval("SELECT 1") == 1

@@ -53,8 +53,8 @@ async def test_no_row_is_paid_for_twice_and_the_rest_gets_the_batch_price(chat, 
     assert {row.result for row in rows} == set(LABELS)
     rest = ROWS - cascade.kept - cascade.trained - cascade.sampled
     assert rest > 0
-    assert sum("messages" in each.body for each in chat.batched) == rest * provider_batch
-    assert sum("input" in each.body for each in openai.batched) >= (ROWS - POOL_ROWS - 5) * provider_batch
+    assert sum("messages" in each.body for each in chat.batched) == (rest if provider_batch else 0)
+    assert sum("input" in each.body for each in openai.batched) >= (ROWS - POOL_ROWS - 5 if provider_batch else 0)
 
 
 async def test_a_classifier_that_must_cost_more_than_the_providers_batch_is_not_trained(openai):

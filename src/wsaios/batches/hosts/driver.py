@@ -94,8 +94,6 @@ class Host(ABC):
     """Whether it belongs to another command, which may end at any time."""
     may_be_service = False
     """Whether others may run it, so that it must get no text that is not sent to a handler."""
-    runs_all_batches = False
-    """Whether it also runs the batches that no command follows."""
 
     @abstractmethod
     async def ask(self, request: Request[A], /) -> A:

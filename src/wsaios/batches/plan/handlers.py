@@ -186,7 +186,7 @@ def add_callee(
         if whole_requests and served.backend.remote:
             size = size or 1  # each line is a request of its own, even for embeddings
         handler = registry.install_model(served, options, lane=lane, batch_size=size)
-        return handler, frozenset(), Prompts(served.kind).accepted
+        return handler, frozenset(), Prompts(served.kind).mappable_names
     model = resolve(request.model)
     function = _built_in_function(model, models, cache=request.cache)
     handler = registry.add_handler(

@@ -588,7 +588,7 @@ def _on_handlers(request: BatchRequest, registry: Registry, lines: RequestLines 
     if prompts is None:
         return _Callee(request, registry, handler, required, handler.accepts, None)
     prompts = msgspec.structs.replace(prompts, task_rows=not (request.attach or request.given(PROMPT_OPTIONS)))
-    return _Callee(request, registry, handler, required, prompts.accepted, prompts)
+    return _Callee(request, registry, handler, required, prompts.mappable_names, prompts)
 
 
 def handler_options(plan: BatchPlan, name: str) -> dict[str, Any]:

@@ -116,7 +116,7 @@ def _sent_columns(request: BatchRequest, intake: RowSelection) -> list[str]:
     later = intake.then_prompts.values()
     sent = [*wanted_columns(intake.mapping, None, intake.required, intake.accepted, prompts, later), *request.attach]
     if prompts is not None and prompts.template is None and not intake.mapping.pairs:
-        sent += prompts.accepted  # these are sent by their names
+        sent += prompts.mappable_names  # these are sent by their names
     return sent
 
 

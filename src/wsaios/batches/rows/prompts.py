@@ -63,7 +63,7 @@ class Prompts(msgspec.Struct, frozen=True):
 
     Attributes:
         kind: the kind of the model.
-        asked: the part of the batch's definition that shapes each request.
+        request_options: the part of the batch's definition that shapes each request.
         template: the parsed template, or None to use the columns that are named like the arguments.
         lines: set if each row is a whole request. The `params` in `shared` then override those of its body.
         token_limit: the parameter that gets the column `max_tokens`.
@@ -72,7 +72,7 @@ class Prompts(msgspec.Struct, frozen=True):
     """
 
     kind: ModelKind
-    asked: BatchDefinition = BatchDefinition()
+    request_options: BatchDefinition = BatchDefinition()
     template: Template | None = None
     lines: RequestLines | None = None
     token_limit: str = "max_tokens"  # noqa: S105  # not a password
@@ -82,15 +82,15 @@ class Prompts(msgspec.Struct, frozen=True):
     @property
     def shared(self) -> Mapping[str, Any]:
         """The arguments that all rows send."""
-        return self.asked.shared
+        return self.request_options.shared
 
     @property
     def definition(self) -> BatchDefinition | None:
         """The definition from which the scheduler will build the rows' arguments; None if they are sent as they are."""
-        return self.asked if self.asked.renders and self.lines is None else None
+        return self.request_options if self.request_options.renders and self.lines is None else None
 
     @property
-    def accepted(self) -> frozenset[str]:
+    def mappable_names(self) -> frozenset[str]:
         """The names to which a column can be mapped."""
         names = {"prompt", "messages", *_SENT} if self.kind.writes_text else {self.kind.input_name}
         return frozenset(names | {"params", "schema", "url", "body"} if self.task_rows else names)
@@ -106,7 +106,7 @@ class Prompts(msgspec.Struct, frozen=True):
         return self.kind is EMBEDDING_MODEL and self.labels is None
 
     @property
-    def fixed(self) -> set[str]:
+    def overridden_columns(self) -> set[str]:
         """The columns whose place `shared` takes."""
         has_limit = not self.shared.get("params", {}).keys().isdisjoint(TOKEN_LIMITS)
         return self.shared.keys() & {"system"} | ({"max_tokens"} if has_limit else set())
@@ -163,7 +163,7 @@ class Prompts(msgspec.Struct, frozen=True):
         if not self.max_labels:
             return
         try:
-            check_decision_row(row_arguments(self.asked, own), self.max_labels)
+            check_decision_row(row_arguments(self.request_options, own), self.max_labels)
         except InvalidInput as error:
             raise InputError(source, row.place, error.reason) from None
 

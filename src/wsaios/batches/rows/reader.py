@@ -316,7 +316,7 @@ def _check_arguments(mapping: ColumnMapping, selection: RowSelection) -> None:
     lacking = sorted(selection.required - given)
     if lacking:
         raise InvalidInput(option("mapping"), f"the handler also needs {listed(lacking)}; map a column to each")
-    if selection.prompts is not None and (replaced := sorted(given & selection.prompts.fixed)):
+    if selection.prompts is not None and (replaced := sorted(given & selection.prompts.overridden_columns)):
         raise InvalidInput(
             option("mapping"),
             f"another option sets {listed(replaced)} for all rows; give only one of the two",

@@ -36,7 +36,7 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
 
 def _asking_options(prompts: Prompts) -> dict[str, Any]:
     """Return the options that `prompts` was made from, apart from the examples, which it has only encoded."""
-    values = {name: getattr(prompts.asked, name) for name in asking_except("examples")}
+    values = {name: getattr(prompts.request_options, name) for name in asking_except("examples")}
     options = {name: value for name, value in values.items() if value != getattr(_DEFAULT, name)}
     if "schema" in options and prompts.labels is not None:  # a schema that stands for labels
         if is_multi_label(options.pop("schema")):

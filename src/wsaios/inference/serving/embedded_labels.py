@@ -37,7 +37,9 @@ class _ServedLabels:
         self._is_fitted = False
         self._lock = asyncio.Lock()
 
-    async def fit(self, call: Call, cached: CachedCall | None, payer: ModelInput, batch_size: int) -> Exception | None:
+    async def fit(
+        self, call: Call, embed_cached: CachedCall | None, payer: ModelInput, batch_size: int
+    ) -> Exception | None:
         """Embed the texts that have no vector yet, and charge the row of `payer`. Return the model's error, if any.
 
         The first label never comes from the cache. Its vector shows which model the server has now.
@@ -45,13 +47,14 @@ class _ServedLabels:
         async with self._lock:
             if self._is_fitted:
                 return None
-            if cached is not None:
+            embed = call
+            if embed_cached is not None:
                 if not self._vectors and (error := await self._embed(call, payer, self.labels.texts[:1])) is not None:
                     return error
-                call = partial(cached, is_usable=lambda _, stored: self.is_comparable(stored), counts_hits=False)
+                embed = partial(embed_cached, is_usable=lambda _, stored: self.is_comparable(stored), counts_hits=False)
             missing = [text for text in dict.fromkeys(self.labels.texts) if text not in self._vectors]
             for first in range(0, len(missing), batch_size):
-                if (error := await self._embed(call, payer, missing[first : first + batch_size])) is not None:
+                if (error := await self._embed(embed, payer, missing[first : first + batch_size])) is not None:
                     return error
             await asyncio.to_thread(self.labels.fit, [self._vectors[text] for text in self.labels.texts])
             self._is_fitted = True
@@ -91,7 +94,7 @@ class EmbeddedLabels:
         self._served_labels = lru_cache(KEPT_LABEL_SETS)(_ServedLabels)
 
     async def answer(
-        self, call: Call, cached: CachedCall | None, inputs: Sequence[ModelInput], batch_size: int
+        self, call: Call, embed_cached: CachedCall | None, inputs: Sequence[ModelInput], batch_size: int
     ) -> list[Answer]:
         """Return the label for each input that has labels, and the vector of any other.
 
@@ -111,13 +114,14 @@ class EmbeddedLabels:
             payer = inputs[rows[0]]
             # Labels alone are few, and a server may take no more texts than this call has.
             size = batch_size if payer.examples else len(inputs)
-            if (error := await served.fit(call, cached, payer, size)) is not None:
+            if (error := await served.fit(call, embed_cached, payer, size)) is not None:
                 answers |= dict.fromkeys(rows, error)
         if asked := [at for at in range(len(inputs)) if at not in answers]:
-            if cached is not None:
+            embed = call
+            if embed_cached is not None:
                 labels_by_row = {inputs[at].row: served for served, rows in groups.items() for at in rows}
-                call = partial(cached, is_usable=partial(_suits_labels, labels_by_row), counts_hits=True)
-            answers |= zip(asked, await call([_for_vector(inputs[at]) for at in asked]), strict=True)
+                embed = partial(embed_cached, is_usable=partial(_suits_labels, labels_by_row), counts_hits=True)
+            answers |= zip(asked, await embed([_for_vector(inputs[at]) for at in asked]), strict=True)
         for served, rows in groups.items():
             for at in rows:
                 answers[at] = served.labelled(answers[at])

@@ -42,7 +42,7 @@ def from_builtin(annotation: Any, value: Any) -> Any:
     Raises:
         TypeError, ValueError: the value does not fit, or `can_build` is false for the annotation.
     """
-    kind = annotation if isinstance(annotation, type) else get_origin(annotation) or annotation
+    kind: Any = annotation if isinstance(annotation, type) else get_origin(annotation) or annotation
     if is_pydantic_model(kind):
         # Strict models accept dates and UUIDs as strings only in JSON.
         parse = getattr(kind, "model_validate_json", None) or kind.parse_raw

@@ -66,8 +66,8 @@ class Answers:
         return sum(cost * rows for cost, rows in priced) / sum(rows for _, rows in priced) if priced else None
 
     @property
-    def labels(self) -> Labels:
-        """All labels; none if the answers are not labels."""
+    def categories(self) -> Labels:
+        """The graded fields if there are several, or else all labels; none if the answers are not labels."""
         return tuple(grader.field for grader in self._compared) if self.by_field else self._compared[0].labels
 
     def expected_labels(self, cells: Cells) -> Labels:

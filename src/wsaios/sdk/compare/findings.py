@@ -72,7 +72,7 @@ def _missed_labels(rounds: Rounds, chosen: int | None) -> list[MissedLabel]:
 
 def _rare_labels(rounds: Rounds, leader: int) -> dict[str, int]:
     hits = rounds.schedule.labels.found[leader]
-    rows = {label: len(hits.get(label, ())) for label in rounds.answers[leader].labels}
+    rows = {label: len(hits.get(label, ())) for label in rounds.answers[leader].categories}
     return {label: rows[label] for label in sorted(rows, key=rows.__getitem__) if rows[label] < ENOUGH_ROWS}
 
 

@@ -264,7 +264,7 @@ class Rounds:
                     given = replace(supplied, recognise=recognise)
                     return prepare(request, self._folder, lambda _: None, lambda _: None, note, given)
 
-                yield (await self._pages.serving(plan) if request.ocr else plan(None)), host
+                yield (await self._pages.plan_with_ocr(plan) if request.ocr else plan(None)), host
             finally:
                 await host.stop()
 

@@ -45,8 +45,6 @@ _PAUSE_S: Final = 5.0
 class SharedHost(Host):
     """Runs one call of `map` on a scheduler that has its own handlers and limits."""
 
-    runs_all_batches = True
-
     def __init__(self, operations: Operations) -> None:
         self._operations = operations
         self._row_options: dict[str, Any] = {}
@@ -125,7 +123,7 @@ class SharedHost(Host):
         if job.call.run.dry_run:
             return await asyncio.to_thread(job.prepare, supplied)
         pages = PageBatches(self._host_of_pages, job.listener, job.warn)
-        return await pages.serving(lambda recognise: job.prepare(replace(supplied, recognise=recognise)))
+        return await pages.plan_with_ocr(lambda recognise: job.prepare(replace(supplied, recognise=recognise)))
 
     @asynccontextmanager
     async def _host_of_pages(self, plan_pages: Planner) -> AsyncIterator[tuple[BatchPlan, Host]]:

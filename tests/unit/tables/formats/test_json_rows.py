@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from tests.unit.tables.formats.chunking import MARK, cuts, read_rows, refusal, rows_of, values_of
 from tests.unit.tables.formats.json_values import objects
 from wsaios.kernel.errors import InputError
-from wsaios.tables.formats.rows import MAX_ROW_BYTES
 
 brackets = st.dictionaries(st.text('{}[]",\\:é'), st.text('{}[]",\\:é\n'), max_size=4)
 
@@ -146,19 +145,21 @@ def test_a_duplicate_key_is_refused(row: str) -> None:
     assert (error.where, error.reason) == ("row 2, line 2", "duplicate key 'a' in one object")
 
 
-def test_a_row_that_never_ends_is_refused_before_it_fills_the_memory() -> None:
+def test_a_row_that_never_ends_is_refused_before_it_fills_the_memory(monkeypatch) -> None:
+    chunk = b"1," * 1000
+    monkeypatch.setattr("wsaios.tables.formats.json_rows.MAX_ROW_BYTES", 32 * len(chunk))
     drawn = []
 
     def endless() -> Iterator[bytes]:
         yield b'[\n{"a": ['
         while True:
             drawn.append(1)
-            yield b"1," * (1 << 19)
+            yield chunk
 
     with pytest.raises(InputError, match=r"input, row 1, line 2: the row is longer than 32 MiB"):
         list(read_rows(endless(), source="input", kind="json"))
 
-    assert len(drawn) <= 2 * (MAX_ROW_BYTES >> 20) + 1
+    assert len(drawn) <= 2 * 32 + 1
 
 
 def test_rows_come_while_the_rest_of_the_array_is_not_read_yet() -> None:

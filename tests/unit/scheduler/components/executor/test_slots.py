@@ -23,7 +23,7 @@ def slots() -> Slots:
 
 
 class SlotsMachine(RuleBasedStateMachine):
-    """Calls by number: their lane, their key and who still sits."""
+    """Calls by number: their lane, their key and the attempts that hold a slot."""
 
     def __init__(self) -> None:
         super().__init__()
