@@ -96,6 +96,11 @@ class Run(msgspec.Struct, array_like=True):
     callback: str = ""
 
     @property
+    def short_name(self) -> str:
+        """The name of the workflow as the run's tenant sees it, without that tenant's prefix."""
+        return self.name.removeprefix(f"{self.tenant}:")
+
+    @property
     def stopping(self) -> bool:
         """Whether the run is failing or being cancelled, so that no more steps may start."""
         return self.failure is not None or self.state == RunState.CANCELLING

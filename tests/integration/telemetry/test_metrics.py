@@ -10,7 +10,7 @@ from tests.integration.telemetry.scraping import scrape
 from tests.polling import eventually
 from wsaios import Context, Scheduler
 from wsaios.kernel.errors import InvalidInput, NotRunning
-from wsaios.monitoring.metrics.counts import MAX_HANDLERS
+from wsaios.monitoring.metrics.counts import MAX_HANDLERS, MAX_WORKFLOWS
 
 
 async def noop():
@@ -133,3 +133,32 @@ async def test_the_port_must_be_free_and_closes_with_the_scheduler(scheduler):
         await scrape(url)
     with pytest.raises(NotRunning):
         await scheduler.serve_metrics(0)
+
+
+async def test_runs_are_counted_by_workflow_and_state_without_their_tenant(scheduler):
+    url = await scheduler.serve_metrics(0)
+    steps = [{"id": "gate", "wait_for": {"event": "go"}}]
+    await scheduler.publish({"name": "report", "steps": steps})
+    await shows(url, 'wsaios_runs_finished_total{state="failed",workflow="report"}', 0)
+    shared = await scheduler.run_workflow({"name": "report", "steps": steps})
+    own = await scheduler.run_workflow({"name": "acme:report", "steps": steps}, tenant="acme")
+    await shows(url, 'wsaios_runs{state="running",workflow="report"}', 2)
+    await shared.pause()
+    await shows(url, 'wsaios_runs{state="paused",workflow="report"}', 1)
+    await own.cancel()
+    await shows(url, 'wsaios_runs_finished_total{state="cancelled",workflow="report"}', 1)
+    await own.retry()
+    await own.signal("go")
+    series = await shows(url, 'wsaios_runs_finished_total{state="succeeded",workflow="report"}', 1)
+    assert series['wsaios_runs{state="running",workflow="report"}'] == 0
+    assert series['wsaios_run_duration_seconds_bucket{le="86400.0",workflow="report"}'] == 1
+    assert series['wsaios_run_duration_seconds_sum{workflow="report"}'] > 0
+    assert not any("acme" in name for name in series)
+
+
+async def test_workflows_beyond_the_bound_share_a_label(scheduler):
+    url = await scheduler.serve_metrics(0)
+    for number in range(MAX_WORKFLOWS + 3):
+        await scheduler.run_workflow({"name": f"flow{number}", "steps": [{"id": "only", "handler": "noop"}]})
+    series = await shows(url, 'wsaios_runs_finished_total{state="succeeded",workflow="(other)"}', 3)
+    assert sum(name.startswith("wsaios_run_duration_seconds_count") for name in series) == MAX_WORKFLOWS + 1

@@ -56,6 +56,8 @@ class Gauges(msgspec.Struct, frozen=True):
         desired_replicas: The number of workers that each lane which scales should have.
         models: The load of each model, by its name.
         endpoint_health: The state of each endpoint, by the name of its model.
+        workflows: The names of the published workflows that all tenants share.
+        runs: The number of unfinished runs, by `Run.short_name` and state.
     """
 
     leader: bool
@@ -66,3 +68,5 @@ class Gauges(msgspec.Struct, frozen=True):
     desired_replicas: dict[str, int] = {}
     models: dict[str, ModelLoad] = {}
     endpoint_health: dict[str, list[str]] = {}
+    workflows: list[str] = []
+    runs: dict[tuple[str, int], int] = {}

@@ -17,27 +17,30 @@ from wsaios.kernel.states import State
 from wsaios.kernel.usage import BY_TENANT, NOTHING, Spend, Subtotal
 
 BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600)
+RUN_BOUNDS_S: Final = (0.1, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 1800, 3600, 7200, 21_600, 86_400, 604_800)
 MAX_HANDLERS: Final = 100
+MAX_WORKFLOWS: Final = 100
 OTHER: Final = "(other)"
-"""The label of all handlers after the first `MAX_HANDLERS`."""
-_BOUNDS_US: Final = tuple(round(bound * 1e6) for bound in BOUNDS_S)
+"""The label of all handlers after the first `MAX_HANDLERS`, and likewise of workflows."""
 _RUNNING: Final = int(State.RUNNING)
 _handler_and_state: Final = attrgetter("handler", "outcome.state")
 _decode_subtotal: Final = msgspec.json.Decoder(Subtotal).decode
 
 
 class Histogram:
-    """Counts durations by the first of `BOUNDS_S` that they do not exceed. The last count is for longer ones."""
+    """Counts durations by the first of `bounds_s` that they do not exceed. The last count is for longer ones."""
 
-    def __init__(self) -> None:
-        self.counts = [0] * (len(BOUNDS_S) + 1)
+    def __init__(self, bounds_s: Sequence[float] = BOUNDS_S) -> None:
+        self.bounds_s = bounds_s
+        self._bounds_us = tuple(round(bound * 1e6) for bound in bounds_s)
+        self.counts = [0] * (len(bounds_s) + 1)
         self.sum_us = 0
 
     def observe(self, durations_us: Sequence[int]) -> None:
         """Add durations."""
         counts = self.counts
         for duration_us in durations_us:
-            counts[bisect_left(_BOUNDS_US, duration_us)] += 1
+            counts[bisect_left(self._bounds_us, duration_us)] += 1
         self.sum_us += sum(durations_us)
 
 
@@ -48,6 +51,8 @@ class Counts:
         outcomes: The finished tasks by handler label and state.
         waits: How long attempts waited between being ready and starting, by lane.
         spent: The tokens and cost by handler label.
+        runs: The finished runs by workflow label and state.
+        run_durations: How long runs took from their start to their first end, by workflow label.
     """
 
     def __init__(self) -> None:
@@ -57,6 +62,8 @@ class Counts:
         self.spent: dict[str, Spend] = {}
         self._subtotals: dict[tuple[str, str], tuple[str, Spend]] = {}
         self._day = 0
+        self.runs: dict[str, Counter[int]] = {}
+        self.run_durations: dict[str, Histogram] = {}
 
     def committed(self, effects: Effects, seconds: float | None) -> None:
         """Record a commit."""
@@ -67,6 +74,12 @@ class Counts:
                 self.outcomes[self.label(handler)][state] += tasks
         if effects.works:
             self._started(effects)
+        for run in effects.runs:
+            label = self.workflow_label(run.short_name)
+            self.runs[label][run.state] += 1
+            # The time of a retried run would include the wait for someone to retry it.
+            if not run.tries:
+                self.run_durations[label].observe([max(0, run.ended_us - run.created_us)])
         for record in effects.commit.records:
             if record.collection == BY_TENANT and record.value is not None:
                 self._used(record.key, _decode_subtotal(record.value))
@@ -76,6 +89,14 @@ class Counts:
         label = handler if handler in self.outcomes or len(self.outcomes) < MAX_HANDLERS else OTHER
         if label not in self.outcomes:
             self.outcomes[label] = Counter()
+        return label
+
+    def workflow_label(self, workflow: str) -> str:
+        """Return the label under which a workflow is counted, and start its counts at 0."""
+        label = workflow if workflow in self.runs or len(self.runs) < MAX_WORKFLOWS else OTHER
+        if label not in self.runs:
+            self.runs[label] = Counter()
+            self.run_durations[label] = Histogram(RUN_BOUNDS_S)
         return label
 
     def _started(self, effects: Effects) -> None:

@@ -1,5 +1,6 @@
 """Name the metrics, and write them in Prometheus's text format."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import accumulate
 from typing import Final, get_args
@@ -7,10 +8,11 @@ from typing import Final, get_args
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.telemetry import Gauges, HookCounts, LaneLoad
 from wsaios.kernel.ports.workers import WorkerState
+from wsaios.kernel.run import RunState
 from wsaios.kernel.sources import SourceFigures
 from wsaios.kernel.states import ENDED
 from wsaios.kernel.usage import BILLION
-from wsaios.monitoring.metrics.counts import BOUNDS_S, Counts, Histogram
+from wsaios.monitoring.metrics.counts import Counts, Histogram
 
 try:
     from prometheus_client import PROCESS_COLLECTOR, CollectorRegistry, generate_latest
@@ -21,7 +23,6 @@ except ModuleNotFoundError as error:
 
 MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 NO_LANE: Final = "(none)"
-_BOUNDS: Final = (*(str(float(bound)) for bound in BOUNDS_S), "+Inf")
 
 
 def scheduler_text(
@@ -31,9 +32,13 @@ def scheduler_text(
     # `rate` misses the first increase of a series that does not start at 0.
     for handler in gauges.handlers:
         counts.label(handler)
+    for workflow in gauges.workflows:
+        counts.workflow_label(workflow)
     for lane in gauges.lanes:
         counts.waits.setdefault(lane, Histogram())
-    return _text([*_load(gauges), *_models(gauges), *_totals(counts), *_hooks(hooks or {}), *others])
+    return _text(
+        [*_load(gauges), *_models(gauges), *_totals(counts), *_runs(gauges, counts), *_hooks(hooks or {}), *others]
+    )
 
 
 def worker_text(lane: str, load: LaneLoad, attempts: Mapping[str, int], *, connected: bool) -> bytes:
@@ -145,6 +150,25 @@ def _totals(counts: Counts) -> Iterator[Metric]:
     yield from (outcomes, *_usage(counts), waits, commits)
 
 
+def _runs(gauges: Gauges, counts: Counts) -> Iterator[Metric]:
+    unfinished_by_label = Counter[tuple[str, int]]()
+    for (workflow, run_state), count in gauges.runs.items():
+        unfinished_by_label[counts.workflow_label(workflow), run_state] += count
+    unfinished = GaugeMetricFamily("wsaios_runs", "Workflow runs that are unfinished.", labels=["workflow", "state"])
+    finished = CounterMetricFamily("wsaios_runs_finished", "Workflow runs that finished.", labels=["workflow", "state"])
+    durations = HistogramMetricFamily(
+        "wsaios_run_duration_seconds", "Time from the start of a run to its first end.", labels=["workflow"]
+    )
+    for label, by_state in counts.runs.items():
+        for state in RunState:
+            if state.ended:
+                finished.add_metric([label, state.word], by_state[state])
+            elif gauges.leader:
+                unfinished.add_metric([label, state.word], unfinished_by_label[label, state])
+        _add(durations, [label], counts.run_durations[label])
+    yield from (unfinished, finished, durations)
+
+
 def _hooks(counts: HookCounts) -> Iterator[Metric]:
     events = CounterMetricFamily("wsaios_plugin_events", "Events for hooks.", labels=["plugin", "event", "outcome"])
     for labels, count in counts.items():
@@ -154,7 +178,8 @@ def _hooks(counts: HookCounts) -> Iterator[Metric]:
 
 
 def _add(family: HistogramMetricFamily, labels: list[str], histogram: Histogram) -> None:
-    family.add_metric(labels, list(zip(_BOUNDS, accumulate(histogram.counts), strict=True)), histogram.sum_us / 1e6)
+    bounds = (*(str(float(bound)) for bound in histogram.bounds_s), "+Inf")
+    family.add_metric(labels, list(zip(bounds, accumulate(histogram.counts), strict=True)), histogram.sum_us / 1e6)
 
 
 class _Collected(Collector):

@@ -5,12 +5,17 @@ import time
 from collections import Counter, defaultdict
 from typing import Final
 
+import msgspec
+
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.filters import ID_MAX
+from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.kernel.ports.telemetry import Gauges, LaneLoad, ModelLoad
+from wsaios.kernel.run import Published
 from wsaios.kernel.task import MODEL
 from wsaios.scheduler.core.core import Core
+from wsaios.scheduler.core.workflows.catalog import WORKFLOW
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.admin.workers import WorkerService
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -31,6 +36,7 @@ class GaugeReader:
         self._workers = workers
         self._queued: dict[str, int] = {}
         self._waiting_by_model: Counter[str] | None = None
+        self._shared_workflows: list[str] = []
         self._fresh_until_s = 0.0
         self._counting: asyncio.Task[None] | None = None
 
@@ -54,6 +60,8 @@ class GaugeReader:
             workers=workers,
             handlers=list(executor.handlers),
             models=self._models(core),
+            workflows=self._shared_workflows,
+            runs=Counter((run.short_name, run.state) for run in core.runs.all_unfinished()),
         )
 
     def _models(self, core: Core) -> dict[str, ModelLoad]:
@@ -67,7 +75,7 @@ class GaugeReader:
         return models
 
     async def _count_queued(self, core: Core) -> None:
-        """Count the ready tasks of each lane and each model in the ledger."""
+        """Count the ready tasks of each lane and each model in the ledger, and list the published workflows."""
         begun_s = time.monotonic()
         lanes = core.executor.lanes
         shards: dict[tuple[str, str], list[int]] = defaultdict(list)
@@ -84,11 +92,14 @@ class GaugeReader:
                 count = await self._reads.ahead(shard_ids, ID_MAX, ID_MAX, ID_MAX)
                 queued[lane] = queued.get(lane, 0) + count
                 waiting[model] += count
+            facts = (await self._reads.asked(FactsOf(WORKFLOW))).facts
         except WsaiosError:
             # The other metrics matter most while the ledger is unavailable.
             self._queued = {}
             self._waiting_by_model = None
             return
+        published = msgspec.convert(facts, list[Published], strict=False)
+        self._shared_workflows = [workflow.name for workflow in published if ":" not in workflow.name]
         now_s = time.monotonic()
         self._queued = queued
         self._waiting_by_model = waiting
