@@ -37,11 +37,11 @@ if TYPE_CHECKING:
     from wsaios.sdk.triggers import Triggers
     from wsaios.sdk.workflows import Workflow
 
-# Without `map`, which would replace the built-in function in programs that import *.
 # A client needs this module, and may first be used after the main thread has ended. Python refuses the import then.
 with suppress(RuntimeError):
     import_module("concurrent.futures.thread")
 
+# Without `map`, which would replace the built-in function in programs that import *.
 __all__ = [
     "AsyncClient",
     "Batch",

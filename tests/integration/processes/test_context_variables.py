@@ -7,7 +7,7 @@ from contextvars import ContextVar
 
 import pytest
 
-from tests.integration.processes.variable_handlers import import_money, set_in_every_call, use_loaded
+from tests.integration.processes.variable_handlers import import_money, import_or_load, set_in_every_call, use_loaded
 from wsaios import LaneSpec, Processes, Scheduler
 from wsaios.kernel.errors import TaskFailed
 
@@ -118,3 +118,29 @@ async def test_variables_that_every_call_sets_or_restores_get_no_warning(tmp_pat
     calls = [{"user": user} for user in ("alice", "", "nobody", "bob")]
     assert await results_of(tmp_path, set_in_every_call, calls) == ["0.33", None, "nobody", "bob"]
     assert warnings_in(caplog) == []
+
+
+@pytest.mark.slow
+async def test_a_decimal_context_that_an_import_sets_is_shared_after_another_import_changed_settings(tmp_path):
+    (tmp_path / "money.py").write_text(MONEY)
+    (tmp_path / "rates.py").write_text("import decimal; decimal.setcontext(decimal.Context(prec=12))")
+    calls = [{"folder": str(tmp_path), "module": module} for module in ("money", "rates", "", "")]
+    assert await results_of(tmp_path, import_or_load, calls) == ["imported", "imported", 50, 50]
+
+
+UNCONFIGURED = """
+import dataclasses
+
+@dataclasses.dataclass(frozen=True)
+class MissingSetting(LookupError):
+    name: str
+
+raise MissingSetting("currency")
+"""
+
+
+@pytest.mark.slow
+async def test_a_handler_can_catch_a_frozen_exception_that_an_import_raises(tmp_path):
+    (tmp_path / "unconfigured.py").write_text(UNCONFIGURED)
+    calls = [{"folder": str(tmp_path), "module": "unconfigured"}]
+    assert await results_of(tmp_path, import_or_load, calls) == ["not configured"]

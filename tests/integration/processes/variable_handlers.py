@@ -54,3 +54,16 @@ def set_in_every_call(user: str):
         with structlog.contextvars.bound_contextvars(user=user):
             return str(decimal.Decimal(1) / 3)[:4]
     return user
+
+
+def import_or_load(folder: str, module: str = ""):
+    sys.path.append(folder)
+    decimal.getcontext()
+    if not module:
+        load()
+        return decimal.getcontext().prec
+    try:
+        importlib.import_module(module)
+    except LookupError:
+        return "not configured"
+    return "imported"

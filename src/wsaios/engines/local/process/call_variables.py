@@ -6,14 +6,19 @@ module has set, such as the precision of `decimal` or the error handling of NumP
 
 import decimal
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from contextvars import Context, ContextVar, copy_context
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, Final
 
-from wsaios.engines.local.process.decimal_settings import DECIMAL_CONTEXT, DecimalChange, apply_settings, settings_of
+from wsaios.engines.local.process.decimal_settings import (
+    DECIMAL_CONTEXT,
+    DecimalChange,
+    DecimalSettings,
+    apply_settings,
+    settings_of,
+)
 
 _SET_BY_IMPORTS: Final[ContextVar[dict[ContextVar[Any], Any]]] = ContextVar("wsaios_set_by_imports")
 """The values that the current call's imports have set. It has no value outside a call."""
@@ -32,15 +37,16 @@ class CallVariables:
 
     def __init__(self) -> None:
         # A context of `decimal` that an import has created is shared by all calls. One that is created here is not.
-        self._copies_decimal_context = False
+        self._unshared_decimal_context: decimal.Context | None = None
 
     def new_context(self) -> Context:
         """Return a copy of the current context for a call."""
         context = copy_context()
         context.run(_SET_BY_IMPORTS.set, {})
         context.run(_DECIMAL_CHANGES.set, [])
-        if self._copies_decimal_context:
-            context.run(decimal.setcontext, decimal.getcontext().copy())
+        unshared = self._unshared_decimal_context
+        if unshared is not None and unshared is context.get(DECIMAL_CONTEXT):
+            context.run(decimal.setcontext, unshared.copy())
         return context
 
     def keep_imported(self, context: Context) -> None:
@@ -54,7 +60,7 @@ class CallVariables:
             if is_temporary or change.context is shared:
                 continue
             if shared is None:
-                self._copies_decimal_context = True
+                self._unshared_decimal_context = decimal.getcontext()
             apply_settings(change.lasting_settings())
 
 
@@ -73,8 +79,11 @@ class _Finder:
 class _RecordingLoader(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         before = copy_context()
-        with _recording_decimal_changes():
-            super().exec_module(module)
+        decimal_context = before.get(DECIMAL_CONTEXT)
+        settings = {} if decimal_context is None else settings_of(decimal_context)
+        super().exec_module(module)
+        if decimal_context is not None:
+            _record_decimal_change(decimal_context, settings)
         if (earlier := before.get(_SET_BY_IMPORTS)) is not None:
             # The values of nested imports are compared again, because this module may have reset them.
             changed = {
@@ -85,15 +94,8 @@ class _RecordingLoader(SourceFileLoader):
             _SET_BY_IMPORTS.set(earlier | changed)
 
 
-@contextmanager
-def _recording_decimal_changes() -> Iterator[None]:
-    """Record how an import changes the call's context of `decimal`, if the call has one already."""
-    context = DECIMAL_CONTEXT.get(None)
+def _record_decimal_change(context: decimal.Context, before: DecimalSettings) -> None:
+    """Record how an import has changed the context of `decimal` that the current call had already."""
     changes = _DECIMAL_CHANGES.get(None)
-    if context is None or changes is None:
-        yield
-        return
-    before = settings_of(context)
-    yield
-    if (after := settings_of(context)) != before:
+    if changes is not None and (after := settings_of(context)) != before:
         changes.append(DecimalChange(context, before, after))
