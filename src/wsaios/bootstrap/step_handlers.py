@@ -5,7 +5,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from wsaios.config.secrets import secrets_in, without_secrets
 from wsaios.definitions.workflow.plan import WorkflowPlan
@@ -19,6 +19,7 @@ from wsaios.engines.program_output import ProgramOutput
 from wsaios.kernel.command_step import CLEAN_UP_S
 from wsaios.kernel.errors import CallerError, NotRunning, RunFailed, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.run import STEP_BYTES, Published, Run
@@ -41,32 +42,22 @@ class ChildFailed(GiveUp):
     kind = "ChildFailed"
 
 
-class StepHandlers:
-    """Runs commands and child workflows. A task that is not a workflow step fails, however it was submitted.
+class StepOrigin(NamedTuple):
+    """The run of a `command` step, and the variables that its program gets in place of this process's."""
 
-    Args:
-        check_quotas: Raises `QuotaExceeded` if a tenant has no room for a child at this depth, from 1.
-    """
+    run: int
+    workflow: str
+    variables: dict[str, str] | None
 
-    def __init__(
-        self,
-        workflows: WorkflowService,
-        lifecycle: Lifecycle,
-        check_quotas: Callable[[str, int], Awaitable[None]],
-        log: Log,
-    ) -> None:
-        self._lifecycle = lifecycle
-        self._workflows = workflows
-        self._check_quotas = check_quotas
+
+class CommandHandler:
+    """Runs the programs of `command` steps. `origin_of` returns None for a task that is not a step."""
+
+    def __init__(self, origin_of: Callable[[Attempt], Awaitable[StepOrigin | None]], log: Log) -> None:
+        self._origin_of = origin_of
         self._log = log
-        self.variables: dict[int, Callable[[], dict[str, str]]] = {}
-        """By run, a function that returns the variables that its programs get in place of this process's."""
         self._programs: dict[Execution, tuple[str, str, str]] = {}
         """The tenant, workflow and program of each running command."""
-
-    def by_name(self) -> dict[str, tuple[Callable[..., Any], dict[str, Any]]]:
-        """Return each handler with its options."""
-        return {COMMAND_HANDLER: (self.command, {"running": MAX_COMMANDS}), WORKFLOW_HANDLER: (self.workflow, {})}
 
     async def command(
         self, argv: list[str], env: dict[str, str], cwd: str | None, stdin: str, context: Context, result_bytes: int = 0
@@ -76,19 +67,17 @@ class StepHandlers:
         The standard output is kept whole if the result then has at most `result_bytes`.
         """
         began_s = time.monotonic()
-        run = await self._workflows.run_of_task(decode(context.task_id))
-        current = CALL.get()
-        if run is None or current is None:
+        _, call = CALL.get() or (None, None)
+        if call is None or (origin := await self._origin_of(call.attempts[0])) is None:
             return GiveUp(_NOT_A_STEP)
-        inherited = await self._inherited_variables(run)
-        program = (run.tenant, run.name, argv[0])
+        inherited = origin.variables
+        program = (context.tenant, origin.workflow, argv[0])
         if self._is_being_cancelled(program):
             return RetryAfter(_CLEAN_UP_POLL_S, f"a cancelled {argv[0]} of this workflow is still cleaning up")
-        _, call = current
         secrets = secrets_in(env) | secrets_in(inherited or {})
         output = ProgramOutput(call, secrets, min(result_bytes, STEP_BYTES))
         until_s = began_s + (call.work.timeout_s or math.inf) - _TIMEOUT_MARGIN_S
-        children = Children(until_s, partial(self._warn_of_kill, call, run, argv[0]))
+        children = Children(until_s, partial(self._warn_of_kill, call, origin, argv[0]))
         self._programs[call] = program
         try:
             finished = await run_program(
@@ -111,6 +100,44 @@ class StepHandlers:
             raise ChildProcessError(f"{argv[0]} {redacted.describe()}")
         return output.result(finished)
 
+    def _warn_of_kill(self, call: Execution, origin: StepOrigin, program: str) -> None:
+        add_warning(call, _CHILD_KILLED)
+        self._log.warning(_CHILD_KILLED, run=encode(origin.run, "run"), workflow=origin.workflow, program=program)
+
+    def _is_being_cancelled(self, program: tuple[str, str, str]) -> bool:
+        """Return whether this program still runs for a cancelled task. Its run has ended, and may be retried."""
+        return any(call.cancelled and not call.overdue and other == program for call, other in self._programs.items())
+
+
+class StepHandlers:
+    """Runs commands and child workflows. A task that is not a workflow step fails, however it was submitted.
+
+    Args:
+        check_quotas: Raises `QuotaExceeded` if a tenant has no room for a child at this depth, from 1.
+    """
+
+    def __init__(
+        self,
+        workflows: WorkflowService,
+        lifecycle: Lifecycle,
+        check_quotas: Callable[[str, int], Awaitable[None]],
+        log: Log,
+    ) -> None:
+        self._lifecycle = lifecycle
+        self._workflows = workflows
+        self._check_quotas = check_quotas
+        self._command = CommandHandler(self._origin_of, log).command
+        self.variables: dict[int, Callable[[], dict[str, str]]] = {}
+        """By run, a function that returns the variables that its programs get in place of this process's."""
+
+    def by_name(self) -> dict[str, tuple[Callable[..., Any], dict[str, Any]]]:
+        """Return each handler with its options."""
+        return {COMMAND_HANDLER: (self._command, {"running": MAX_COMMANDS}), WORKFLOW_HANDLER: (self.workflow, {})}
+
+    async def _origin_of(self, attempt: Attempt) -> StepOrigin | None:
+        run = await self._workflows.run_of_task(attempt.task)
+        return None if run is None else StepOrigin(run.id, run.name, await self._inherited_variables(run))
+
     async def _inherited_variables(self, run: Run) -> dict[str, str] | None:
         """Return the `variables` of a run, or of the nearest run above it that has any."""
         if self.variables:
@@ -118,14 +145,6 @@ class StepHandlers:
                 if run_id in self.variables:
                     return self.variables[run_id]()
         return None
-
-    def _warn_of_kill(self, call: Execution, run: Run, program: str) -> None:
-        add_warning(call, _CHILD_KILLED)
-        self._log.warning(_CHILD_KILLED, run=encode(run.id, "run"), workflow=run.name, program=program)
-
-    def _is_being_cancelled(self, program: tuple[str, str, str]) -> bool:
-        """Return whether this program still runs for a cancelled task. Its run has ended, and may be retried."""
-        return any(call.cancelled and not call.overdue and other == program for call, other in self._programs.items())
 
     async def workflow(
         self, name: str, version: int | None, values: dict[str, Any], context: Context, earlier: Sequence[int] = ()

@@ -76,7 +76,7 @@ def seen_by(command):
 
 @pytest.mark.parametrize("terminal", ["sqlite", "postgres"], indirect=True)
 @pytest.mark.parametrize("first, second", [("changes_jobs", "plain_jobs"), ("plain_jobs", "changes_jobs")])
-def test_runs_that_take_turns_each_keep_their_own_variables(terminal, first, second):
+def test_two_runs_each_keep_their_own_variables(terminal, first, second):
     expected = {"changes_jobs": ("live,live,",) * 2, "plain_jobs": (",test,north",) * 2}
     shell = having(terminal, STAGE="test", REGION="north")
     waiting = start_waiting(shell, call(first), ECHO)
@@ -104,26 +104,12 @@ def test_a_killed_runs_child_imports_its_module_only_when_the_run_is_continued(t
     assert approve(terminal, owner).json["result"]["echo"]["stdout"] == ",,"
 
 
-@pytest.mark.parametrize("first, second", [("adds_jobs", "reader"), ("reader", "adds_jobs")])
-def test_a_waiting_run_gives_up_the_ledger_for_an_added_variable_that_the_other_names(terminal, first, second):
-    expected = {"adds_jobs": (",live,",) * 2, "reader": (",,",) * 2}
-    waiting = start_waiting(terminal, call(first), ECHO)
-    assert seen_by(run(terminal, call(second), ECHO)) == expected[second]
-    assert seen_by(approve(terminal, waiting)) == expected[first]
-
-
 @pytest.mark.parametrize(
-    "first, second, variables, name",
-    [
-        ("adds_key_jobs", "plain_jobs", {}, "CRM_API_KEY"),
-        ("adds_jobs", "reader", {}, "STAGE"),
-        ("reader", "adds_jobs", {}, "STAGE"),
-        ("reader", "adds_jobs", {"TEAM": "sales"}, "STAGE"),
-    ],
+    "first, second", [("adds_key_jobs", "plain_jobs"), ("adds_jobs", "reader"), ("reader", "adds_jobs")]
 )
-def test_an_approved_run_goes_on_beside_a_busy_one_despite_an_added_variable(terminal, first, second, variables, name):
+def test_an_approved_run_goes_on_beside_a_busy_one_despite_an_added_variable(terminal, first, second):
     waiting = start_waiting(terminal, call(first))
-    busy = having(terminal, **variables).start("workflow", "run", define(terminal, "night", call(second), HOLD))
+    busy = terminal.start("workflow", "run", define(terminal, "night", call(second), HOLD))
     try:
         until((terminal.folder / "busy").exists)
         with terminal.client() as client:
@@ -131,18 +117,9 @@ def test_an_approved_run_goes_on_beside_a_busy_one_despite_an_added_variable(ter
             until(lambda: client.runs(["succeeded"], workflow="release"))
     finally:
         (terminal.folder / "go").touch()
-    warnings = [line for line in (waiting.end().err + busy.end().err).splitlines() if "use another ledger" in line]
-    assert any(name in line for line in warnings)
-
-
-def test_a_run_joins_a_busy_one_with_a_warning_about_the_variable_that_its_module_has_added(terminal):
-    busy = terminal.start("workflow", "run", define(terminal, "night", call("adds_jobs"), HOLD))
-    try:
-        until((terminal.folder / "busy").exists)
-        assert "its environment differs in STAGE;" in run(terminal, call("reader")).err
-    finally:
-        (terminal.folder / "go").touch()
-    busy.end()
+    for command, module in ((waiting.end(), first), (busy.end(), second)):
+        assert ('"live"' in command.out) == (module == "adds_jobs")
+        assert "warning" not in command.err
 
 
 def test_a_run_without_python_steps_keeps_its_variables_when_another_joins(terminal):
@@ -152,24 +129,6 @@ def test_a_run_without_python_steps_keeps_its_variables_when_another_joins(termi
     assert seen_by(joined) == (",live,", ",live,")
     assert approve(terminal, waiting).json["result"]["echo"]["stdout"] == ",,"
     assert "warning" not in waiting.err
-
-
-def test_a_run_with_python_steps_is_warned_of_the_variables_that_a_joined_one_adds(terminal):
-    waiting = start_waiting(terminal, call("plain_jobs"))
-    assert "joined" in run(terminal, call("adds_jobs")).err
-    assert "variables='STAGE'" in approve(terminal, waiting).err
-
-
-def test_a_joined_run_is_warned_of_the_variables_that_a_later_one_adds(terminal):
-    owner = start_waiting(terminal, ECHO)
-    later = call("plain_jobs") | {"wait_for": {"event": "later"}}
-    earlier = terminal.start("workflow", "run", define(terminal, "earlier", later))
-    with terminal.client() as client:
-        until(lambda: client.runs(workflow="earlier"))
-        assert "warning" not in run(terminal, call("adds_jobs")).err
-        client.signal("later")
-    assert "variables='STAGE'" in earlier.end().err
-    approve(terminal, owner)
 
 
 def test_a_queued_run_keeps_the_variables_of_its_module_and_the_command_is_warned(terminal):

@@ -64,12 +64,13 @@ def test_a_joined_run_its_children_and_its_retry_give_commands_their_own_variabl
     ]
 
 
-def test_python_steps_join_with_a_warning_or_take_turns(terminal):
+def test_python_steps_and_those_of_child_workflows_get_their_own_variables(terminal):
     file = define(terminal, "child", CALL)
     terminal.run("workflow", "publish", file)
     first = start_waiting(having(terminal, STAGE="live"), "release")
-    joined = having(terminal, STAGE="live", BUILD="2", TMUX_PANE="%9").run("workflow", "run", file)
-    assert "its environment differs in BUILD;" in joined.err
+    joined = having(terminal, STAGE="trial").run("workflow", "run", file, "--json")
+    assert joined.json["result"] == {"call": "trial"}
+    assert "warning" not in joined.err
     parent = define(terminal, "parent", {"id": "child", "workflow": "child"})
     alone = having(terminal, STAGE="test", AWS_PROFILE="test").run("workflow", "run", parent, "--json")
     assert alone.json["result"] == {"child": {"call": "test"}}
@@ -95,12 +96,12 @@ def test_variables_that_steps_set_prevent_no_join_and_reach_the_commands_after_t
         assert joined.json["result"]["show"]["stdout"] == expected
 
 
-def test_a_run_that_gave_up_the_ledger_keeps_variables_that_its_file_does_not_name(terminal):
+def test_a_run_that_gave_up_the_ledger_keeps_its_variables(terminal):
     first = start_waiting(having(terminal, STAGE="live"), "release")
     (terminal.folder / "other.py").write_text("import os\ndef stage():\n    return os.environ['STAGE']\n")
     file = define(terminal, "trial", {"id": "call", "handler": "other:stage", "wait_for": {"event": "trial"}})
-    second = having(terminal, STAGE="test").start("workflow", "run", file, "--json")
-    first.wait_for("because its environment differs in STAGE")
+    second = having(terminal, STAGE="test", OPENAI_API_KEY="other").start("workflow", "run", file, "--json")
+    first.wait_for("because it differs in its key or server")
     with terminal.client() as client:
         until(lambda: client.runs(workflow="trial"))
     assert approve(terminal, "release", first) == "live"
@@ -121,13 +122,16 @@ def nested_run(name, file, **variables):
     return {"id": name, "command": [sys.executable, "-m", "wsaios", "workflow", "run", file], "env": variables}
 
 
-def test_a_nested_run_names_the_variables_that_its_python_steps_do_not_get(terminal):
-    same = nested_run("same", define(terminal, "same", CALL))
-    other = nested_run("other", define(terminal, "other", CALL), STAGE="test")
-    outer = having(terminal, STAGE="live").run("workflow", "run", define(terminal, "outer", same, other), "--json")
-    assert outer.json["result"]["same"]["stderr"] == ""
-    assert "its environment differs in STAGE;" in outer.json["result"]["other"]["stderr"]
-    assert outer.err.count("its environment differs in STAGE") == 1
+def test_a_nested_run_executes_its_own_steps_or_says_why_it_cannot(terminal):
+    own = nested_run("own", define(terminal, "own", CALL), STAGE="test")
+    other = nested_run("other", define(terminal, "other", CALL), STAGE="test", OPENAI_API_KEY="other")
+    outer = having(terminal, STAGE="live").run("workflow", "run", define(terminal, "outer", own, other), "--json")
+    result = outer.json["result"]
+    assert result["own"]["stderr"] == ""
+    assert '{"call":"test"}' in result["own"]["stdout"]
+    assert '{"call":"live"}' in result["other"]["stdout"]
+    assert "because it differs in its key or server" in result["other"]["stderr"]
+    assert outer.err.count("it differs in its key or server") == 1
 
 
 def test_a_nested_run_on_postgres_says_whose_variables_it_gets(tmp_path, postgres):

@@ -191,7 +191,7 @@ class LedgerSharing(ABC, Generic[R]):
         if not reason:
             self._say(f"joined {holder.described()}; {self._sharing_rules}", self._note)
             return first
-        if is_parent(holder):
+        if self._is_parent(holder):
             advice = "it has started this command, and cannot do its work, because " + reason
             raise LedgerOwned(location.name, holder.described(), advice + "; use another " + option("ledger"))
         await self._cannot_join(holder, owned, reason)
@@ -199,6 +199,9 @@ class LedgerSharing(ABC, Generic[R]):
             if not self._stopping and await self._holder() == holder:
                 await asyncio.sleep(TICK_S)
         return None
+
+    def _is_parent(self, holder: Holder) -> bool:
+        return is_parent(holder)
 
     def _address(self) -> str:
         """Return an address of the ledger that holds now, when a handler may have changed the working directory."""

@@ -11,7 +11,7 @@ from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.plan.supplied import Supplied
 from wsaios.batches.sharing.ledger_sharing import LedgerSharing, is_other_workflow_command
 from wsaios.batches.sharing.owner import OwnerHost
-from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING
+from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING, STEP_WORKER
 from wsaios.batches.sharing.run_claims import Claims
 from wsaios.batches.sharing.run_needs import Needs, needs_of
 from wsaios.bootstrap.settings import GRACE_S
@@ -20,7 +20,7 @@ from wsaios.kernel.cli_work import OF_COMMAND
 from wsaios.kernel.errors import LedgerOwned, WsaiosError
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.task import Batch
+from wsaios.kernel.task import MODEL, Batch
 from wsaios.ledger.location import locate
 from wsaios.ledger.ownership import Holder
 from wsaios.scheduler.api.requests import A, BatchLookUp, InterruptWork, Request, Responder
@@ -63,6 +63,10 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
         self._plan = plan
         self._who = who
         self._listener = listener
+        if functions := ", ".join(name for name in plan.registry.specs if not name.startswith(MODEL)):
+            self._sharing_rules = (
+                f"that command's process runs {functions}, with its own variables and the modules that it has imported"
+            )
         self._begin(plan.folder, listener.note, plan.warn)
 
     async def finish(self) -> None:
@@ -143,7 +147,7 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
         return self._may_share and not self._location.remote
 
     def _goes_after(self) -> list[str]:
-        return [NEXT_OWNER, RETURNING] if self._released is None else [NEXT_OWNER]
+        return [NEXT_OWNER, STEP_WORKER, RETURNING] if self._released is None else [NEXT_OWNER, STEP_WORKER]
 
     async def _cannot_join(self, holder: Holder, owned: LedgerOwned, reason: str) -> None:
         self._wait_for(owned, reason + _BESIDE_WORKFLOW if is_other_workflow_command(holder) else reason)

@@ -19,6 +19,8 @@ NEXT_OWNER: Final = "next"
 """Is held by a command while it asks for the ledger and, if the owner agrees, until it has taken it."""
 RETURNING: Final = "returning"
 """Is held by a ``workflow run`` whose run has started, while it waits for the ledger."""
+STEP_WORKER: Final = "steps"
+"""Is held by a ``workflow run`` that executes its steps as a worker. Only such a command can adopt those that run."""
 TURN_S: Final = 15.0
 """How long a free ledger is left to a command that goes first, which may have been suspended."""
 
@@ -84,6 +86,12 @@ class _FilePresence:
     async def close(self) -> None:
         for name in list(self._held):
             await self.release(name)
+
+
+def step_workers(ledger: Path) -> list[str]:
+    """Return the ids of the live commands' workers. Each holds its id as a lock, which begins with `STEP_WORKER`."""
+    paths = filter(_is_live, ledger.parent.glob(f"{glob.escape(ledger.name)}.{STEP_WORKER}.*.lock"))
+    return [path.stem.removeprefix(f"{ledger.name}.").rpartition(".")[0] for path in paths]
 
 
 def _is_live(path: Path) -> bool:

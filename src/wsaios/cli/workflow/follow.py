@@ -11,6 +11,7 @@ from typing import Any, Final, NoReturn
 import typer
 
 from wsaios.batches.sharing.parents import as_parent
+from wsaios.bootstrap.settings import GRACE_S
 from wsaios.cli.connect import warn_if_unowned
 from wsaios.cli.errors import reporting_errors
 from wsaios.cli.event_loop import run_loop
@@ -41,6 +42,7 @@ _FRAME_S: Final = 0.25
 _PAUSE_FACTOR: Final = 10
 _LONGEST_PAUSE_S: Final = 5.0
 _LIVE_STEPS: Final = 30
+_WAITING_FOR_STEPS: Final = "waiting for the running steps, which this command executes"
 
 Begin = Callable[[WorkflowHost], Awaitable[str]]
 """Starts or continues a run, has the host follow it, and returns its id."""
@@ -130,11 +132,16 @@ async def _run_and_follow(
             pause = f"wsaios workflow pause {host.followed}{ledger_flag(ledger)}"
             print_stderr(f"the run could not be paused, so a scheduler may continue it; to prevent that, run: {pause}")
         _say_how_to_go_on(host, command, ledger, out_flags)
-        if host.own is not None and (note := host.own.stopping_note()) is not None:
+        note = None if host.own is None else host.own.stopping_note()
+        if host.has_running_steps:
+            note = f"running steps have at most {GRACE_S:g} s to finish" if sigterm.received else _WAITING_FOR_STEPS
+        if note is not None:
             # The first signal has been handled, so the next Ctrl-C ends the process.
             second_signal.received = True
             second_signal.listen()
             print_stderr(f"{note}; press Ctrl-C again to exit immediately")
+        if not sigterm.received:
+            await host.finish_steps()
         raise
     finally:
         await host.stop()
@@ -177,9 +184,12 @@ async def _on_host(
     except LedgerUnavailable:
         print_stderr(f"the ledger cannot be read; when it is back, continue with: {again}")
         raise
-    if host.own is not None:
-        # Ctrl-C ends only this wait; the run's result is still printed.
-        with suppress(asyncio.CancelledError):
+    # Ctrl-C ends only these waits; the run's result is still printed.
+    with suppress(asyncio.CancelledError):
+        if host.has_running_steps:
+            print_stderr(_WAITING_FOR_STEPS)
+            await host.finish_steps()
+        if host.own is not None:
             await host.own.finish(print_stderr, at_cap=bool(view.stopped))
     return report
 
@@ -255,6 +265,8 @@ async def _end_or_stop(operations: Operations, run_id: str, gives_up: Callable[[
                 await operations.show_warnings()
             began = time.monotonic()
             with suppress(LedgerUnavailable):
+                if isinstance(operations, WorkflowHost):
+                    await operations.replace_dead_command()
                 view = await operations.run_status(run_id)
                 if view.stopped or (view.waits and gives_up()):
                     return view

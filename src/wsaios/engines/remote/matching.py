@@ -31,6 +31,7 @@ class Needs(NamedTuple):
         has_labels: It asks a model for a label. An embedding model of release 0.6.0 would return a vector.
         has_examples: It gives a model examples, which an embedding model of release 0.7.0 would ignore.
         avoided: The workers that get it only if no other can, because their models lack some of its fields.
+        worker: The only worker that may run it, for a `PinnedEngine`.
     """
 
     names: frozenset[frozenset[str]] = frozenset()
@@ -39,6 +40,7 @@ class Needs(NamedTuple):
     has_labels: bool = False
     has_examples: bool = False
     avoided: frozenset[str] = frozenset()
+    worker: str = ""
 
 
 def needs_of(work: Work) -> Needs:

@@ -73,7 +73,7 @@ class Worker:
     """Serves the newest owner of one ledger at a time.
 
     Args:
-        lanes: The lane of `engine` that runs each handler.
+        lanes: The lane of `engine` that runs each handler; None if calls name their own.
         registration: Returns what the worker offers; it is asked for each heartbeat.
         measure: Returns the machine's load.
         replacement: None if nothing can replace this process.
@@ -90,7 +90,7 @@ class Worker:
         transport: WorkerTransport,
         engine: LocalEngine,
         *,
-        lanes: Mapping[str, str],
+        lanes: Mapping[str, str] | None,
         registration: Callable[[], Registration],
         measure: Callable[[], Awaitable[Load]],
         warn: Warn = silent,
@@ -363,8 +363,9 @@ class Worker:
         if self._state != "active":
             self._report([Returned(*ref) for work in works for ref in _refs(work)])
             return
-        for work in works:
-            work.lane = self._lanes.get(work.handler, "")
+        if self._lanes is not None:
+            for work in works:
+                work.lane = self._lanes.get(work.handler, "")
         if self._replacement is not None:
             self._replacement.calls_changed(works)
         for work, receipt in zip(works, await self._engine.submit(works), strict=True):

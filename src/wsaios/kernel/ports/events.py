@@ -372,7 +372,12 @@ class SetQuotas(msgspec.Struct):
 
 
 class RequeueRunning(msgspec.Struct):
-    """Requeue all running tasks of local lanes under new fences, as part of a clean shutdown."""
+    """Requeue all running tasks of local lanes under new fences, as part of a clean shutdown.
+
+    `on_workers` has the task and fence of the attempts of those lanes that go on in other processes.
+    """
+
+    on_workers: frozenset[tuple[int, int]] = frozenset()
 
 
 class PutTrigger(msgspec.Struct):

@@ -27,6 +27,7 @@ class Lifecycle:
         stopping: Set once `stop` lets no more tasks start, so that calls which only wait need not use the grace period.
         grace_s: How long `stop` waits for running tasks.
         model_grace_s: The grace period of model calls, if it is the longer one. Interrupted calls may be billed.
+        is_on_worker: Returns whether an attempt of a local lane runs in another process, and so outlasts `stop`.
     """
 
     def __init__(self, loop: Loop, engine: Engine, reader: CallThread, pruning: Pruning, grace_s: float) -> None:
@@ -40,6 +41,7 @@ class Lifecycle:
         self.drained = False
         self.waits = False
         self.model_grace_s = 0.0
+        self.is_on_worker: Callable[[tuple[int, int]], bool] = lambda _: False
         self.stopping = asyncio.Event()
 
     async def start(self, who: str, first: Sequence[Event] = ()) -> RecoveryState:
@@ -137,7 +139,8 @@ class Lifecycle:
         # Recall attempts that no worker has started, so that even at-most-once tasks can be requeued.
         self._engine.recall(whole=True)
         self._requeued = True
-        self._loop.post(RequeueRunning())
+        attempts = () if self._loop.core is None else self._loop.core.executor.slots
+        self._loop.post(RequeueRunning(frozenset(filter(self.is_on_worker, attempts))))
         # The programs of workflows' `command` steps get a few seconds between SIGTERM and SIGKILL. Keep the loop
         # running until they have exited, so that what they print meanwhile is stored.
         await self._wait_for_calls(COMMAND_HANDLER, time.monotonic() + STOP_S)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Protocol, 
 
 import msgspec
 
-from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING, TURN_S, presence_on
+from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING, STEP_WORKER, TURN_S, presence_on
 from wsaios.kernel.errors import Fenced, InvalidInput, LedgerOwned, LedgerUnavailable, NotRunning, WsaiosError
 from wsaios.kernel.ports.ledger import Ledger
 from wsaios.kernel.ports.log import Log
@@ -197,7 +197,7 @@ class Standby:
 
     async def _is_turn_of_command(self) -> bool:
         """Return whether a ``workflow run`` is about to take the free ledger, to run its steps with its own keys."""
-        return await self._commands.is_held_by_other(NEXT_OWNER) or await self._commands.is_held_by_other(RETURNING)
+        return any([await self._commands.is_held_by_other(name) for name in (NEXT_OWNER, RETURNING, STEP_WORKER)])
 
     async def _take_over(self) -> None:
         self.taking_over = True

@@ -1,7 +1,9 @@
 """``batch run``, `wsaios.map` and `wsaios.compare` on a service, or on the scheduler that owns the ledger."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from typing import Any, NamedTuple, cast
 
 from msgspec.structs import replace
@@ -12,12 +14,14 @@ from wsaios.batches.plan.planner import BatchPlan, source_of, with_request_lines
 from wsaios.batches.plan.request import BatchRequest, check_combination
 from wsaios.batches.plan.stored_texts import TextFinder
 from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.sharing.parents import follow_after_takeovers
 from wsaios.definitions.batch_options import declared
 from wsaios.kernel.errors import Forbidden
 from wsaios.kernel.record import Record
+from wsaios.kernel.task import Batch
 from wsaios.ledger.location import is_service
 from wsaios.ledger.ownership import Holder
-from wsaios.scheduler.api.requests import A, BatchResume, Request, Responder, WrittenFilesOf
+from wsaios.scheduler.api.requests import A, BatchResume, FollowBatch, Request, Responder, WrittenFilesOf
 from wsaios.sdk.hosts.client import ClientHost, Upload
 from wsaios.sdk.operations import Operations
 
@@ -77,6 +81,15 @@ class CommandClientHost(ClientHost, CommandHost):
                 raise
             # A submitter may not pause. Repeating the command of a cancelled batch still runs its remaining rows.
             return cast("A", await super().ask(replace(request, pauses_others=False)))
+
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+        follow = partial(self.ask, FollowBatch(batch.id, continues=True))
+        following = asyncio.ensure_future(follow_after_takeovers(self.url, follow))
+        try:
+            await super().wait(batch)
+        finally:
+            following.cancel()
 
     async def stop(self) -> None:
         """Close the connections."""

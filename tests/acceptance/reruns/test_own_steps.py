@@ -1,0 +1,275 @@
+"""A ``workflow run`` that has joined another executes its own steps, whatever happens to either command."""
+
+import json
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.acceptance.reruns.command_lines import batch
+from tests.acceptance.reruns.terminals import answer, two_terminals
+from tests.polling import until
+
+pytestmark = pytest.mark.slow
+JOBS = """
+import asyncio, os, time
+from pathlib import Path
+import wsaios
+
+PRICE = Path("price").read_text()
+LOOPS = set()
+
+def quote(n: int = 0):
+    return PRICE
+
+def hold():
+    with open("log", "a", buffering=1) as log:
+        print("begin", file=log)
+        while not os.path.exists("go"):
+            time.sleep(0.05)
+        print("end", file=log)
+    return os.getpid()
+
+async def ask(context: wsaios.Context):
+    await asyncio.to_thread(hold)
+    return await context.call("ask", "model/chat", {"prompt": "hello"})
+
+def table():
+    return wsaios.map([{"text": "row"}], model="chat", prompt="{text}"), wsaios.map([{"n": 1}], handler="jobs:quote")
+
+async def count_loops():
+    LOOPS.add(asyncio.get_running_loop())
+    return len(LOOPS)
+"""
+SCRIPT = "echo begin >> log; until [ -e go ]; do sleep 0.05; done; echo end >> log"
+QUOTE = {"id": "quote", "handler": "jobs:quote"}
+HOLD = {"id": "hold", "handler": "jobs:hold"}
+ASK = {"id": "ask", "handler": "jobs:ask"}
+AFTER_HOLD = {"depends_on": ["hold"]}
+APPROVAL = {"wait_for": {"event": "approval"}}
+WSAIOS = [sys.executable, "-m", "wsaios"]
+ONCE = ["begin", "end"]
+
+
+@pytest.fixture
+def terminal(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("jobs.py").write_text(JOBS)
+    Path("price").write_text("20")
+    Path("log").touch()
+    with two_terminals(tmp_path) as (left, _):
+        yield left
+        release()
+
+
+@pytest.fixture
+def leader(terminal):
+    """A command that has imported the price 20, and waits for an approval. The price is then 25."""
+    command = start_waiting(terminal, "first", QUOTE | APPROVAL)
+    Path("price").write_text("25")
+    return command
+
+
+def define(name, *steps):
+    Path(f"{name}.json").write_text(json.dumps({"name": name, "steps": steps}))
+    return "workflow", "run", f"{name}.json", "--json"
+
+
+def start_waiting(terminal, name, *steps):
+    command = terminal.start(*define(name, {"id": "begin", "command": ["touch", name]}, *steps))
+    with terminal.client() as client:
+        until(Path(name).exists)
+        [run] = client.runs(workflow=name)
+        until(lambda: {step.state for step in client.run_steps(run.id)} == {"succeeded", "waiting"})
+    return command
+
+
+def start_holding(terminal, *steps):
+    command = terminal.start(*define("second", *steps))
+    until(log)
+    return command
+
+
+def log():
+    return Path("log").read_text().split()
+
+
+def release():
+    Path("go").touch()
+
+
+def stop(command, number=signal.SIGKILL):
+    command.send(number)
+    command.end(-number, 128 + number)
+
+
+def approve(terminal):
+    with terminal.client() as client:
+        client.signal("approval")
+
+
+def result_of(command):
+    return command.end().json["result"]
+
+
+def test_each_run_has_the_modules_of_its_own_command(terminal, leader):
+    rows = QUOTE | {"id": "rows", "foreach": "[1, 2]"}
+    programs = {"id": "programs", "foreach": "[1, 2]", "command": ["sh", "-c", "echo $PPID"]}
+    second = terminal.start(*define("second", QUOTE, rows, programs, QUOTE | {"id": "apart", "lane": "process"}))
+    result = result_of(second)
+    assert [int(program["stdout"]) for program in result.pop("programs")] == [second.process.pid] * 2
+    assert result == {"quote": "25", "rows": ["25", "25"], "apart": "25"}
+    assert len(second.err.splitlines()) == 1
+    approve(terminal)
+    assert result_of(leader)["quote"] == "20"
+
+
+def test_a_function_with_a_new_argument_takes_turns(terminal, leader):
+    Path("jobs.py").write_text("def quote(rebate):\n    return 25 - rebate\n")
+    assert result_of(terminal.start(*define("second", QUOTE | {"args": {"rebate": 1}}))) == {"quote": 24}
+    approve(terminal)
+    assert result_of(leader)["quote"] == "20"
+
+
+@pytest.mark.parametrize(
+    "step, number",
+    [(HOLD, signal.SIGKILL), (HOLD, signal.SIGINT), ({"id": "hold", "command": ["sh", "-c", SCRIPT]}, signal.SIGKILL)],
+)
+def test_a_step_outlasts_its_leader_and_runs_once(terminal, leader, step, number):
+    second = start_holding(terminal, step, QUOTE | AFTER_HOLD)
+    stop(leader, number)
+    Path("price").write_text("30")
+    assert result_of(terminal.start(*define("third", QUOTE))) == {"quote": "30"}
+    release()
+    assert result_of(second) == {"quote": "25"}
+    assert log() == ONCE
+
+
+def test_a_step_that_the_new_leader_has_missed_is_repeated_only_after_its_end(terminal, leader):
+    second = start_holding(terminal, HOLD)
+    second.send(signal.SIGSTOP)
+    stop(leader)
+    terminal.run(*batch(terminal, ["row"]))
+    second.send(signal.SIGCONT)
+    second.wait_for("waiting for the earlier attempt")
+    release()
+    second.end()
+    assert log() == ONCE * 2
+
+
+def test_a_nested_run_outlasts_the_leader(terminal, leader):
+    second = start_holding(terminal, {"id": "nested", "command": [*WSAIOS, *define("inner", HOLD, QUOTE | AFTER_HOLD)]})
+    stop(leader)
+    release()
+    assert json.loads(result_of(second)["nested"]["stdout"])["result"] == {"quote": "25"}
+    assert log() == ONCE
+
+
+def test_a_nested_batch_outlasts_the_leader(terminal, leader):
+    step = {"id": "nested", "command": [*WSAIOS, *batch(terminal, ["HOLD"])], "max_attempts": 1}
+    second = terminal.start(*define("second", step))
+    until(lambda: terminal.bought)
+    stop(leader)
+    terminal.gate.set()
+    assert result_of(second)["nested"]["exit_code"] == 0
+
+
+@pytest.mark.usefixtures("leader")
+def test_the_step_of_a_killed_command_waits_for_its_repeat(terminal):
+    stop(start_holding(terminal, HOLD))
+    release()
+    with terminal.client() as client:
+        until(lambda: client.tasks(["ready"], handler="jobs:hold"))
+    repeat = terminal.start(*define("second", HOLD))
+    assert result_of(repeat) == {"hold": repeat.process.pid}
+    assert "resuming unfinished" in repeat.err
+
+
+@pytest.mark.usefixtures("leader")
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_command_that_names_a_run_executes_it_only_if_its_own_command_has_died(terminal, is_killed):
+    second = start_waiting(terminal, "second", QUOTE | {"wait_for": {"event": "second"}})
+    Path("price").write_text("30")
+    with terminal.client() as client:
+        watcher = terminal.start("workflow", "run", client.runs(workflow="second")[0].id, "--json")
+        watcher.wait_for("joined")
+        if is_killed:
+            stop(second)
+        client.signal("second")
+    assert result_of(watcher)["quote"] == ("30" if is_killed else "25")
+
+
+@pytest.mark.parametrize("leader_dies", [False, True])
+def test_ctrl_c_waits_for_the_running_step_and_keeps_its_result(terminal, leader, leader_dies):
+    second = start_holding(terminal, HOLD, QUOTE | AFTER_HOLD)
+    second.send(signal.SIGINT)
+    second.wait_for("waiting for the running steps")
+    if leader_dies:
+        stop(leader)
+    release()
+    second.end(130)
+    Path("price").write_text("30")
+    assert result_of(terminal.start(*define("second", HOLD, QUOTE | AFTER_HOLD))) == {"quote": "30"}
+    assert log() == ONCE
+
+
+@pytest.mark.usefixtures("leader")
+def test_a_second_ctrl_c_ends_the_command_during_its_step(terminal):
+    second = start_holding(terminal, HOLD)
+    second.send(signal.SIGINT)
+    second.wait_for("press Ctrl-C again")
+    stop(second, signal.SIGINT)
+    assert log() == ["begin"]
+
+
+@pytest.mark.usefixtures("leader")
+def test_ctrl_c_gives_up_on_a_step_whose_child_is_paused(terminal):
+    second = start_holding(terminal, ASK)
+    second.send(signal.SIGINT)
+    second.wait_for("waiting for the running steps")
+    release()
+    second.end(130)
+    assert terminal.bought == []
+    terminal.run(*define("second", ASK))
+    assert terminal.bought == ["hello"]
+
+
+def test_a_function_calls_a_configured_model_with_the_key_of_its_own_command(terminal):
+    config = Path("wsaios.toml")
+    config.write_text(config.read_text() + 'api_key_env = "ACCOUNT"\n')
+    terminal.environment["ACCOUNT"] = "first"
+    start_waiting(terminal, "first", QUOTE | APPROVAL)
+    terminal.environment["ACCOUNT"] = "second"
+    release()
+    terminal.run(*define("second", ASK))
+    assert terminal.keys == {"second"}
+
+
+@pytest.mark.usefixtures("leader")
+def test_map_in_a_step_uses_the_leaders_model_and_the_commands_function(terminal):
+    second = terminal.start(*define("second", {"id": "table", "handler": "jobs:table"}, QUOTE))
+    [answered], [quoted] = result_of(second)["table"]
+    assert answer("row") in answered.values()
+    assert "25" in quoted.values()
+
+
+def test_coroutines_keep_their_event_loop_after_the_ledger_was_given_up(terminal):
+    count = {"id": "before", "handler": "jobs:count_loops"}
+    first = start_waiting(terminal, "first", count, count | APPROVAL | {"id": "after"})
+    terminal.environment["BACKUP_HOST"] = "other"
+    start_waiting(terminal, "second", {"id": "never", "wait_for": {"event": "never"}})
+    approve(terminal)
+    assert result_of(first)["after"] == 1
+
+
+def test_the_leader_imports_a_joined_runs_function_for_a_batch_and_for_queued_work(terminal):
+    leader = start_waiting(terminal, "first", {"id": "approval"} | APPROVAL)
+    release()
+    terminal.run(*define("second", QUOTE, HOLD))
+    Path("in.csv").write_text("n\n1\n")
+    rows = terminal.run("batch", "run", "in.csv", "--handler", "jobs:quote", "--out", "out.csv")
+    assert "that command's process runs jobs:quote" in rows.out + rows.err
+    queued = terminal.run(*define("queued", HOLD), "--detach").json["run"]["id"]
+    with terminal.client() as client:
+        assert client.run_result(queued) == {"hold": leader.process.pid}
