@@ -13,6 +13,7 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.kernel.message import option
+from wsaios.kernel.version import __version__
 from wsaios.kernel.views import moment
 from wsaios.system import files, processes
 
@@ -37,7 +38,7 @@ class Holder(msgspec.Struct, frozen=True):
     """The identity of the process that holds a ledger, as recorded in the lock file.
 
     `started` is the start time of the process, in the operating system's own unit. `is_run` marks a ``batch run``
-    or a `map` on a SQLite ledger, which other runs can join.
+    or a `map` on a SQLite ledger, which other runs can join. `release` is empty up to 0.9.0, and on PostgreSQL.
     """
 
     kind: Kind
@@ -48,6 +49,7 @@ class Holder(msgspec.Struct, frozen=True):
     started: str
     since_us: int
     is_run: bool = False
+    release: str = ""
 
     def described(self) -> str:
         """Describe the holder for use in messages."""
@@ -94,7 +96,9 @@ def holder_of(lock: Path) -> Holder | None:
 def current_holder(kind: Kind, who: str, now_us: int) -> Holder:
     """Return the `Holder` that identifies this process."""
     pid = os.getpid()
-    return Holder(kind, who, socket.gethostname(), pid, processes.boot_id(), processes.started(pid), now_us)
+    return Holder(
+        kind, who, socket.gethostname(), pid, processes.boot_id(), processes.started(pid), now_us, release=__version__
+    )
 
 
 class OwnerLock:

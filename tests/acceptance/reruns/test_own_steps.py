@@ -3,12 +3,14 @@
 import json
 import signal
 import sys
+from copy import copy
 from pathlib import Path
 
 import pytest
 
 from tests.acceptance.reruns.command_lines import batch
 from tests.acceptance.reruns.terminals import answer, two_terminals
+from tests.compatibility.releases import environment_of
 from tests.polling import until
 
 pytestmark = pytest.mark.slow
@@ -273,3 +275,15 @@ def test_the_leader_imports_a_joined_runs_function_for_a_batch_and_for_queued_wo
     queued = terminal.run(*define("queued", HOLD), "--detach").json["run"]["id"]
     with terminal.client() as client:
         assert client.run_result(queued) == {"hold": leader.process.pid}
+
+
+def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrated_ledger_back(terminal, tmp_path):
+    earlier = copy(terminal)
+    earlier.environment = terminal.environment | environment_of("0.9.0", tmp_path / "release")
+    first = start_waiting(earlier, "first", QUOTE | APPROVAL)
+    Path("price").write_text("25")
+    second = terminal.start(*define("second", QUOTE))
+    second.wait_for("to end, because it differs in its release")
+    approve(terminal)
+    assert result_of(first)["quote"] == "20"
+    assert result_of(second)["quote"] == "25"
