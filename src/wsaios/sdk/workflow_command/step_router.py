@@ -47,11 +47,9 @@ class StepRouter(Router):
         await super().start(sink)
         if self._adoptable and (workers := step_workers(self._ledger)):
             pinned = await self._listen(sink, workers)
-            core = self._wiring.loop.core
-            assert core is not None  # noqa: S101  # the loop builds it before it starts the engine
             for attempts in pinned.adopted:
                 # A call that has already finished has no lane.
-                core.handover.adopt(pinned.lane_of(attempts[0]) or "default", [attempts])
+                self._wiring.adopt_call(pinned.lane_of(attempts[0]) or "default", attempts)
         self._adoptable = []
 
     async def drain(self, timeout_s: float) -> bool:
