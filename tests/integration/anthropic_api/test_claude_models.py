@@ -109,21 +109,23 @@ def test_the_recorded_usage_sums_the_iterations(server, claude, streamed, compac
     assert (usage["input_tokens"], usage["output_tokens"]) == counts
 
 
-def test_the_estimate_of_an_abandoned_call_counts_tool_calls_and_results_but_no_image(server, claude):
+@pytest.mark.parametrize("model", ["claude", "chat"])
+def test_the_estimate_of_an_abandoned_call_counts_tool_calls_and_results_but_no_image(server, claude, provider, model):
+    upstream = claude if model == "claude" else provider
     thousand_tokens = "word" * 1000
     image = IMAGE | {"source": IMAGE["source"] | {"data": thousand_tokens}}
     use = {"type": "tool_use", "id": "a", "name": "weather", "input": {"city": thousand_tokens}}
     result = {"type": "tool_result", "tool_use_id": "a", "content": [text(thousand_tokens), image]}
     messages = [user(text(thousand_tokens)), {"role": "assistant", "content": [use]}, user(result)]
     may_answer = threading.Event()
-    claude.script = lambda _: may_answer.wait(60) and Reply(0)
+    upstream.script = lambda _: may_answer.wait(60) and Reply(0)
     key = server.new_key(unique(), "submitter")
     tenant = server.client(key)
     connection = HTTPConnection(server.url.removeprefix("http://"))
-    body = json.dumps(request(model="claude", messages=messages))
+    body = json.dumps(request(model=model, messages=messages))
     try:
         connection.request("POST", "/v1/messages", body, {"x-api-key": key})
-        until(lambda: claude.requests)
+        until(lambda: upstream.requests)
         connection.close()
         assert 3000 < until(lambda: usage_of(tenant)["input_tokens"]) < 3100
     finally:

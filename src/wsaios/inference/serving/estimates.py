@@ -29,6 +29,11 @@ def estimate_input(given: ModelInput) -> int:
     return max(1, estimate_tokens(given) + estimate_text_tokens(text))
 
 
+def estimate_earlier_calls(given: ModelInput) -> int:
+    """Estimate the tokens of the ``tool_calls`` in a chat's messages, which `estimate_input` leaves out."""
+    return estimate_output({"tool_calls": [message.get("tool_calls") for message in given.messages]})
+
+
 def estimate_output(value: object) -> int:
     """Estimate the output tokens of a text, a whole response or a chunk. A vector has none."""
     if isinstance(value, dict):

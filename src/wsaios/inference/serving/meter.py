@@ -16,7 +16,7 @@ from wsaios.inference.formats.endings import may_be_incomplete
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.token_counts import counted
 from wsaios.inference.serving.calls import Answer, Call
-from wsaios.inference.serving.estimates import estimate_input, estimate_output
+from wsaios.inference.serving.estimates import estimate_earlier_calls, estimate_input, estimate_output
 from wsaios.inference.serving.pricing import AnsweredPrices
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
@@ -181,7 +181,7 @@ def _completed(
     read, written = (answer.input_tokens, answer.output_tokens) if reported else (None, None)
     estimated = answer.estimated or read is None or (broken and written is None)
     if read is None:
-        read = estimate_input(given)
+        read = estimate_input(given) + estimate_earlier_calls(given)
     if written is None:
         calls = {"tool_calls": answer.tool_calls}
         parts = map(_decoded, pieces) if pieces else [answer.value, answer.thinking, answer.refusal, calls]
