@@ -1,6 +1,7 @@
-"""Serve the dashboard with live work: tasks, batches, runs, approvals, a goal and an alert. Ctrl-C deletes its data.
+"""Serve the dashboard with live work: tasks, batches, runs, approvals, a site and an alert. Ctrl-C deletes its data.
 
 The model `simulated` is no language model. It waits a moment, answers in capitals and sometimes fails.
+The site is that of docs/tutorials/pursue-a-goal.md. Its ranks are simulated too, and come ten seconds after each page.
 """
 
 # ruff: noqa: S311  # the randomness only varies the simulated work
@@ -14,6 +15,7 @@ import sys
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import Any
 
 from wsaios import Context, Limit, ModelInput, ModelOutput, Scheduler
 from wsaios.server import run
@@ -24,6 +26,8 @@ PROMPTS = Path(__file__).with_name("prompts.csv")
 PRICE = {"input": 2.5, "output": 10, "currency": "USD"}
 FAILING_SHARE = 0.02
 LARGE_AT_S = 120
+TONE_RANK = {"formal": 10, "practical": 1, "salesy": 16}
+RANK_DELAY_S = 10
 REVIEW = {
     "name": "publish-article",
     "steps": [
@@ -57,9 +61,49 @@ async def fetch_page(page: int) -> dict[str, int]:
     return {"page": page}
 
 
-async def try_threshold(threshold: float) -> dict[str, float]:
-    """Return a score that is highest at a threshold of 0.7."""
-    return {"score": 1 - abs(threshold - 0.7)}
+def add_site(scheduler: Scheduler) -> None:
+    """Add a content site, with two rules and a goal that learns which pages rank well and load fast."""
+
+    @scheduler.handler()
+    async def generate(tone: str, images: int) -> dict[str, Any]:
+        return {"tone": tone, "images": images}
+
+    @scheduler.handler()
+    async def publish(page: dict[str, Any], context: Context) -> dict[str, float]:
+        scheduler.relations.add_entity(context.task_id, "page", **page)
+        scheduler.relations.add_link("home", context.task_id, "links_to")
+        context.used(cost=0.25)
+        await scheduler.submit("report_rank", {"page_id": context.task_id, **page}, delay_s=RANK_DELAY_S)
+        return {"load_s": 0.5 + page["images"]}
+
+    @scheduler.handler()
+    async def report_rank(page_id: str, tone: str, images: int) -> None:
+        rank = round(TONE_RANK[tone] + 12 / (1 + images) + random.uniform(-1, 1), 1)
+        scheduler.relations.update_entity(page_id, rank=rank)
+        scheduler.goals.feedback(page_id, rank=rank)
+
+    scheduler.state.set("site.max_pages", 1000)
+    scheduler.relations.add_entity("home", "site")
+    scheduler.rules.add(
+        "page-limit",
+        when="size(relations.by_type.page) >= state.site.max_pages",
+        then={"forbid": "publish"},
+        on_error="fire",
+    )
+    scheduler.rules.add(
+        "poor-rank",
+        when="relations.by_type.page.exists(p, has(p.attrs.rank) && p.attrs.rank > 25)",
+        then={"narrow": {"tone": {"choices": ["formal", "practical"]}}},
+    )
+    scheduler.goals.add(
+        "Rank higher",
+        metric="feedback.rank + result.load_s",
+        direction="down",
+        feedback=True,
+        strategies=[{"actions": ["generate", "publish"], "params": {"tone": list(TONE_RANK), "images": [0, 3, 8]}}],
+        sampler="bandit",
+        budget={"cost": 500},
+    )
 
 
 async def reply_to_customer(order: str, complaint: str, context: Context) -> dict[str, bool]:
@@ -93,11 +137,9 @@ async def main(folder: str, port: int) -> None:
     key = os.environ.setdefault("WSAIOS_API_KEY", secrets.token_urlsafe(32))
     scheduler = Scheduler(f"sqlite:///{folder}/demo.db")
     scheduler.add_handler("fetch_page", fetch_page, max_attempts=1)
-    scheduler.add_handler("try_threshold", try_threshold)
     scheduler.add_handler("reply_to_customer", reply_to_customer)
     scheduler.add_model("simulated", SimulatedModel, batch_size=1, running=4, price=PRICE)
-    strategy = {"actions": ["try_threshold"], "params": {"threshold": {"low": 0.0, "high": 1.0}}}
-    scheduler.goals.add("Find the best threshold", 5, cadence_s=2, metric="result.score", strategies=[strategy])
+    add_site(scheduler)
     server = Server(scheduler)
     listener = HttpListener(server, "127.0.0.1", port, None)
     work: list[asyncio.Task[None]] = []
@@ -105,6 +147,7 @@ async def main(folder: str, port: int) -> None:
     async def started() -> None:
         work.append(asyncio.create_task(submit_work(scheduler)))
         print(f"Open {listener.address}/ui/ and sign in with {key}")
+        print("Under “Goals”, watch a site learn from simulated ranks.")
         print(f"Under “New batch”, try {PROMPTS}. Ctrl-C stops.", flush=True)
 
     try:

@@ -59,9 +59,10 @@ def follow(blocks: Sequence[Block], folder: Path, environment: dict[str, str] | 
 
     An id, key or address that a block printed is known from then on, so that later blocks can name it.
     A block with only a `wsaios serve` command runs until the document ends, as if in a terminal of its own.
+    A later such block restarts the service.
     The PATH of `environment` selects `python` and `wsaios`; the default runs this checkout.
     """
-    environment = environment or _environment(folder)
+    environment = environment or reader_environment(folder)
     work = folder / "work"
     work.mkdir()
     known: dict[str, str] = {}
@@ -75,6 +76,7 @@ def follow(blocks: Sequence[Block], folder: Path, environment: dict[str, str] | 
             if "runnable" not in block.marks:
                 continue
             if _starts_service(block):
+                services.close()
                 outcome = _start_service(block, work, environment, services)
                 has_service = True
             else:
@@ -194,7 +196,7 @@ def _outcome(block: Block, command: list[str], folder: Path, environment: dict[s
     return Outcome(block.place, said, done.stdout, done.returncode)
 
 
-def _environment(folder: Path) -> dict[str, str]:
+def reader_environment(folder: Path) -> dict[str, str]:
     """That of a person who has just installed it: `wsaios` and `python` are those of this environment."""
     programs = folder / "programs"
     programs.mkdir()

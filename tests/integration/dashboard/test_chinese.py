@@ -26,6 +26,9 @@ WHOLE = {
     "ApiError: http://h/v1 answered 404: Not found; it has ended; check the model's name, 'm'": (
         "ApiError: http://h/v1 返回 404：Not found; it has ended；请检查模型名称 'm'"
     ),
+    "no strategy is feasible: write → send: rule full forbids send; rule short narrows words": (
+        "没有可行的策略：write → send：规则 full 禁止 send；规则 short 限制了 words 的取值"
+    ),
     "GiveUp: A1: the order is gone": "GiveUp: A1: the order is gone",
     "GiveUp: shop: the order is gone": "GiveUp: shop: the order is gone",
     "the answer is none of the labels\nAnswer: paused\nfor a while": "回答不是任何一个标签\n回答: paused\nfor a while",

@@ -47,6 +47,8 @@ def obstacle_lines(goals: Iterable[GoalView]) -> Iterator[str]:
         obstacles = [goal["reason"]] if goal["reason"] else []
         if goal["state"] == "active":
             obstacles += [restriction for restriction in goal.get("held_by", ()) if restriction not in goal["reason"]]
+            if (awaiting := goal.get("awaiting_feedback")) and goal["best"] is None:
+                obstacles.append(f"it awaits feedback for {amount(awaiting, 'cycle')}")
         if obstacles:
             yield printable(f"{goal['id']}: {'; '.join(obstacles)}")
 
@@ -56,6 +58,7 @@ def goal_fields(goal: GoalView) -> Iterator[str]:
     best = goal["best"]
     spent = goal["spent"]
     options = goal["options"]
+    awaiting = goal.get("awaiting_feedback")
     target = "" if goal["target"] is None else f" to {_number(goal['target'])}"
     yield from fields(
         [
@@ -69,6 +72,7 @@ def goal_fields(goal: GoalView) -> Iterator[str]:
             ("metric", goal["metric"] and f"{goal['metric']}, {goal['direction']}{target}"),
             ("value", goal["metric"] and _number(goal["value"])),
             ("cycles", goal["cycles"]),
+            ("feedback", None if awaiting is None else f"awaited for {amount(awaiting, 'cycle')}"),
             ("spent", _spent(spent["seconds"], spent["tokens"], spent["cost"])),
             ("budget", ", ".join(f"{unit} {most:,}" for unit, most in options.get("budget", {}).items())),
             ("deadline", options.get("deadline")),
@@ -180,6 +184,7 @@ def chart(cycles: Sequence[Cycle], target: float | None) -> Iterator[str]:
 def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> Iterator[str]:
     """Yield a cycle's decision, the rules and measurements behind it, and its result."""
     paid = _number(cycle.gain - cycle.reward)
+    reward = f"{_number(cycle.reward)} = gain {_number(cycle.gain)} - time, tokens and cost {paid}"
     yield from fields(
         [
             ("goal", goal["desc"]),
@@ -194,7 +199,9 @@ def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> I
             ("interrupted by", cycle.interruption),
             ("metric", goal["metric"] and f"{_number(cycle.before)} before, {_number(cycle.value)} after"),
             ("spent", _spent(cycle.seconds, cycle.tokens, cycle.cost)),
-            ("reward", f"{_number(cycle.reward)} = gain {_number(cycle.gain)} - time, tokens and cost {paid}"),
+            ("feedback", ", ".join(f"{name}={_number(value)}" for name, value in (cycle.feedback or {}).items())),
+            ("no score", cycle.score_error),
+            ("reward", "none yet; the cycle awaits feedback" if cycle.awaits_feedback else reward),
         ]
     )
     if cycle.evidence:

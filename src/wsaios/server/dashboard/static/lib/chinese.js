@@ -176,7 +176,7 @@ export const CHINESE = {
   "ID column": "ID 列",
   "IDs and attachments": "ID 与附件",
   "Id starts with": "ID 的前缀",
-  "If the condition fails": "条件无法求值时",
+  "If it cannot be evaluated": "条件无法求值时",
   "If you give labels, it can be an embedding model. A classifier then learns them during the run.": "如果给出了标签，也可以选择嵌入模型，分类器会在运行过程中学习这些标签。",
   "Images or PDFs": "图片或 PDF",
   "In use": "当前用量",

@@ -36,7 +36,7 @@ const templates = [...adviceTemplates, ...compiled(CHINESE_MESSAGES)];
 /** Return whether a text has English words, and is not only a name, an amount, a time or a list of those. */
 const isSentence = (text) =>
   text
-    .split(", ")
+    .split(/, | → /)
     .some((item) => item.includes(" ") && /(?:^|[ (])(?!(?:ms|min)\b)[A-Za-z][a-z]+(?:$|[ )])/.test(item));
 
 export const isOwnFailure = (kind) => Object.hasOwn(FAILURE_KINDS, kind);

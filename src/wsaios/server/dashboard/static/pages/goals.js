@@ -21,7 +21,7 @@ function setting({ workflow, actions, params }) {
   return `${workflow || actions.join(" → ")} ${values.join(", ")}`;
 }
 
-const awaitsFeedback = (cycle) => cycle.feedback && cycle.value === null && !cycle.error && !cycle.score_error;
+const awaitsFeedback = (cycle) => cycle.feedback && cycle.value === null && !cycle.error;
 const restrictionsText = (goal) => serverText(goal.held_by?.join("; "));
 
 export const goalList = (page) =>
@@ -42,6 +42,8 @@ export const goalList = (page) =>
   });
 
 const SHOWN_SETTINGS = 25;
+const DRAWN_CYCLES = 200;
+const MAX_PAGE = 1000;
 
 function settingsCard(goal, { settings, changed_at, outweighed, slower, measured_once, cumulative }) {
   if (settings.length === 0) return null;
@@ -122,17 +124,16 @@ function summaryCard(goal) {
 export function goalPage({ root, id, signal }) {
   const path = `/goals/${id}`;
   return poll(signal, async () => {
-    const [goal, cycles, tried] = await Promise.all([
-      get(path),
-      items(`${path}/cycles`, { limit: 200 }),
-      get(`${path}/settings`),
-    ]);
+    const goal = await get(path);
+    const limit = Math.min(DRAWN_CYCLES + (goal.awaiting_feedback ?? 0), MAX_PAGE);
+    const [cycles, tried] = await Promise.all([items(`${path}/cycles`, { limit }), get(`${path}/settings`)]);
+    const otherwise = goal.awaiting_feedback ? t("Awaiting feedback") : t("Nothing has been measured yet.");
     const measured = cycles.filter((cycle) => !awaitsFeedback(cycle));
     const curve = (label, state, name) =>
       chart(
         label,
         [{ label: t("Latest"), state, points: measured.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
-        { formatX: (cycle) => t("Cycle {0}", cycle), otherwise: t("Nothing has been measured yet.") },
+        { formatX: (cycle) => t("Cycle {0}", cycle), otherwise },
       );
     const toggle =
       goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);

@@ -23,7 +23,7 @@ function headingWithTabs(current) {
     heading(t("State and rules")),
     h(
       "div",
-      { class: "tabs views" },
+      { class: "views" },
       tab("keys", t("Shared state")),
       tab("entities", t("Entities")),
       tab("rules", t("Rules")),
@@ -108,7 +108,7 @@ function ruleCard(rule, descriptions) {
     facts(
       [t("Effect"), h("code", {}, pairs(rule.then))],
       [t("Fires for"), goals.length > 0 ? h("div", { class: "links" }, goals) : t("No goal")],
-      [t("If the condition fails"), rule.on_error === "fire" ? t("It fires") : t("It is ignored")],
+      [t("If it cannot be evaluated"), rule.on_error === "fire" ? t("It fires") : t("It is ignored")],
       [t("Defined in"), rule.source || t("The program")],
     ),
   );
