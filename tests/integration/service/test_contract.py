@@ -126,7 +126,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
     before = owners_view()
     for method, template, operation in operations:
         body, statuses = attempts.get(operation["operationId"], (None, {404} if "{" in template else {200}))
-        if operation["tags"][0] in {"state", "relations"}:
+        if operation["tags"][0] in {"state", "relations", "rules"}:
             body, statuses = GLOBAL_BODIES.get(operation["operationId"]), {403}
         path = template.format(**secrets, worker="w", number=1, key="site", entity="site")
         if operation["operationId"] == "upload_batch":
