@@ -55,6 +55,8 @@ def describe(document: dict[str, Any], groups: Iterable[Routes]) -> dict[str, An
     for group in groups:
         for operation in group.operations:
             path = document.setdefault("paths", {}).setdefault(operation.template, {})
+            if group.fallback and operation.method.lower() in path:
+                continue
             described = path[operation.method.lower()] = {"tags": [group.tag], **_operation(operation, schemas)}
             if group.error_type is not None:
                 error = {

@@ -8,7 +8,7 @@ from starlette.middleware.exceptions import ExceptionMiddleware
 from starlette.routing import BaseRoute, Mount, Route, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from wsaios.server.rest.routing import Endpoint
+from wsaios.server.rest.routing import Endpoint, FallbackRoute
 
 _MATCHED_BY_PATH: Final = (Route, APIRoute, Mount)
 """Other classes of routes, such as `Host`, may match only some of the requests for a path."""
@@ -57,6 +57,8 @@ class RouteCache:
     def _remember(self, method: str, path: str, endpoint: Endpoint) -> None:
         """Remember the endpoint's route, unless a route in front of it may take the next request for this path."""
         for route in self._routes:
+            if isinstance(route, FallbackRoute):
+                continue
             if type(route) not in _MATCHED_BY_PATH:
                 return
             if isinstance(route, Route) and route.endpoint is endpoint:

@@ -17,7 +17,7 @@ import msgspec
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.routing import Route, compile_path
+from starlette.routing import Match, Route, compile_path
 from starlette.types import Message, Receive, Scope, Send
 
 from wsaios.engines.tenant_threads import in_turn, turn
@@ -141,6 +141,15 @@ class Operation:
         return arguments
 
 
+class FallbackRoute(Route):
+    """A route that answers only if no other route of the app does, including those that are added later."""
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        """Report at most a partial match, which the router uses once it has found no full one."""
+        match, child_scope = super().matches(scope)
+        return (Match.PARTIAL if match is Match.FULL else match), child_scope
+
+
 class Routes:
     """The operations of one subject. `render_error` turns an error into the answer that their protocol expects.
 
@@ -149,6 +158,7 @@ class Routes:
         request_id_header: The header in which each answer gets an id, if any.
         third_party: The routes serve the clients of a provider's API. So they ignore query parameters that they do not
             know, and also take a key in the header x-api-key.
+        fallback: A user's own route with the same method and path takes precedence.
     """
 
     def __init__(
@@ -160,11 +170,13 @@ class Routes:
         error_type: type | None = None,
         request_id_header: str = "",
         third_party: bool = False,
+        fallback: bool = False,
     ) -> None:
         self.tag = tag
         self.error_type = error_type
         self.request_id_header = request_id_header
         self.third_party = third_party
+        self.fallback = fallback
         self.render_error = render_error
         self.operations: list[Operation] = []
         self._prefix = prefix
@@ -180,8 +192,9 @@ class Routes:
 
     def bind(self, gateway: Gateway) -> list[Route]:
         """Return the routes for an app."""
+        route_class = FallbackRoute if self.fallback else Route
         return [
-            Route(
+            route_class(
                 operation.path,
                 Endpoint(operation, gateway, self),
                 methods=[operation.method],

@@ -8,8 +8,14 @@ from wsaios.server.rest.routing import Routes
 PREFIX: Final = "/v1"
 
 
-def openai_routes(prefix: str = PREFIX) -> Routes:
+def openai_routes(prefix: str = PREFIX, *, fallback: bool = False) -> Routes:
     """Return an empty group of routes, which answers errors as OpenAI does."""
     return Routes(
-        "openai", prefix, error_response, error_type=ErrorObject, request_id_header="x-request-id", third_party=True
+        "openai",
+        prefix,
+        error_response,
+        error_type=ErrorObject,
+        request_id_header="x-request-id",
+        third_party=True,
+        fallback=fallback,
     )
