@@ -75,6 +75,19 @@ def test_a_failed_part_fails_its_row_and_is_alone_sent_again(command, provider, 
     assert len(provider.requests) == 1
 
 
+@pytest.mark.slow
+def test_a_viewer_exports_the_parts_under_their_own_ids(command, server, monkeypatch):
+    tenant = secrets.token_hex(8)
+    monkeypatch.setenv("WSAIOS_LEDGER", server.url)
+    monkeypatch.setenv("WSAIOS_API_KEY", server.new_key(tenant, "submitter"))
+    batch = command(*RUN, "--json")["id"]
+    monkeypatch.setenv("WSAIOS_API_KEY", server.new_key(tenant, "viewer"))
+    command("batch", "export", batch, "--out", "export.csv")
+    assert read("export.csv", "input_id", "result") == [
+        (f"{key}#{number}", part.upper()) for key in TEXTS for number, part in enumerate(cut(TEXTS[key], 200), 1)
+    ]
+
+
 def test_a_higher_cap_pays_for_the_rest_and_an_export_has_only_whole_rows(command, provider):
     first_parts = len(cut(TEXTS["a"], 200))
     summary = command(*RUN, "--token-budget", str(9 * (first_parts + 2)), "--json", status=75)

@@ -105,8 +105,9 @@ class BatchExport:
         id_column = batch.meta.get(ID_COLUMN, None if original is None else original.id_column)
         if reader.split is not None:
             id_column = batch.meta.get("id")
-        elif split_in(batch.meta) is not None:
+        elif (split := split_in(batch.meta)) is not None:
             original = None  # the parts are not joined, so they do not match the file's rows
+            answer = None if split.gives_passages else answer
         inputs: Sequence[str] = ()
         if keep_columns:
             inputs = await (

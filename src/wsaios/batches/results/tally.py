@@ -20,8 +20,6 @@ from wsaios.tables.output.table import is_message
 
 _SHOWN_LABELS: Final = 20
 _HOW_TO: Final = '"Process long documents" in the manual (docs/how-to/send-documents.md)'
-_SPLIT_IN_BATCH: Final = "send long texts in parts with `wsaios batch run --split CHARS`"
-"""The advice for a workflow, which has no such option."""
 
 
 class Tally:
@@ -69,9 +67,7 @@ def label_lines(counts: Mapping[str, int] | None) -> Iterator[str]:
         yield f"labels: {', '.join(parts)}"
 
 
-def warning_lines(
-    counts: Mapping[str, int], model: str | None = None, split_advice: str = _SPLIT_IN_BATCH
-) -> Iterator[str]:
+def warning_lines(counts: Mapping[str, int], model: str | None, split_advice: str) -> Iterator[str]:
     """Yield the summary's lines on the rows whose prompts have a warning. `model` is the batch's first."""
     if blank := counts.get(BLANK_PROMPT):
         yield f"blank prompts: {amount(blank, 'row')} had no text to ask about; see the column prompt_warning"
@@ -108,7 +104,7 @@ def truncated_lines(count: int) -> Iterator[str]:
         yield f"truncated: {amount(count, 'result')} may be incomplete (token limit or unknown finish reason)"
 
 
-def too_long_lines(count: int, split_advice: str = _SPLIT_IN_BATCH) -> Iterator[str]:
+def too_long_lines(count: int, split_advice: str) -> Iterator[str]:
     """Yield the summary's line on the rows whose prompts do not fit into the model's context."""
     if count:
         remedy = "use a larger one, or " + split_advice + f"; see {_HOW_TO}"

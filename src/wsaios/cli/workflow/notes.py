@@ -86,8 +86,9 @@ async def _row_lines(operations: Operations, batches: Sequence[BatchView]) -> li
         if tally.warnings:
             export = [f"to write that column: wsaios batch export {batch.id} --out FILE"]
     model = batches[0].handler.removeprefix(MODEL) if batches else None
-    marks = warning_lines(warnings, model)
-    return [*label_lines(labels), *marks, *export, *omitted, *too_long_lines(sum(too_long.values()))]
+    split_advice = "send long texts in parts with `wsaios batch run --split CHARS`"
+    marks = warning_lines(warnings, model, split_advice)
+    return [*label_lines(labels), *marks, *export, *omitted, *too_long_lines(sum(too_long.values()), split_advice)]
 
 
 async def _tally(operations: Operations, batch: BatchView) -> Tally:
