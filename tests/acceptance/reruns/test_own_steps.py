@@ -283,7 +283,7 @@ def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrate
     first = start_waiting(earlier, "first", QUOTE | APPROVAL)
     Path("price").write_text("25")
     second = terminal.start(*define("second", QUOTE))
-    second.wait_for("to end, because it differs in its release")
+    second.wait_for("release; to upgrade that command")
     approve(terminal)
     assert result_of(first)["quote"] == "20"
     assert result_of(second)["quote"] == "25"
