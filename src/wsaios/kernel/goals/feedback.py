@@ -1,6 +1,7 @@
 """Feedback: the values that are reported for a cycle, and the cycles that inform a goal which is scored by them."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from numbers import Real
 from typing import Final, NamedTuple
@@ -54,10 +55,10 @@ def report_of(task_id: object, values: Mapping[str, object]) -> Report:
 
 
 def _number_or_text(value: object) -> float | str:
-    if isinstance(value, Decimal) and value.is_finite():
-        value = float(value)
-    if isinstance(value, Real) and not isinstance(value, bool) and abs(value) < MAX_VALUE:
-        return float(value)
+    if not isinstance(value, bool) and isinstance(value, Real | Decimal):
+        with suppress(OverflowError, ValueError):
+            if abs(number := float(value)) < MAX_VALUE:
+                return number
     return f"{value!r:.80}"
 
 

@@ -45,15 +45,19 @@ def _suggest_with_late_scores(
     question: Question, rng: random.Random, sampler: Sampler | None, awaited: frozenset[bytes]
 ) -> Suggestion:
     """Choose a setting without insisting on any, because its score may take many cycles, or never come."""
+    tried = awaited | {setting_key(estimate.strategy, estimate.params) for estimate in question.estimates}
     if all(estimate.value is None for estimate in question.estimates):
-        failed = {setting_key(estimate.strategy, estimate.params) for estimate in question.estimates}
-        return Suggestion(*_random_except(question, rng, awaited | failed), "no setting has a score yet")
+        return Suggestion(*_random_except(question, rng, tried), "no setting has a score yet")
     rated = {estimate.strategy for estimate in question.estimates}
     unrated = [strategy for strategy in question.strategies if strategy.key not in rated]
     if unrated and rng.random() < MIN_EXPLORATION:
         return Suggestion(*_random_setting(rng.choice(unrated), rng), "this strategy has no score yet")
     question = replace(question, strategies=[strategy for strategy in question.strategies if strategy.key in rated])
-    return _repeat_or_explore(question, rng, sampler if any(map(_count_variables, question.strategies)) else None, ())
+    if not any(map(_count_variables, question.strategies)):
+        sampler = None
+    # Once every setting has run, those without a score get only half of the turns to explore.
+    skips_awaited = len(tried) >= sum(map(_count_settings, question.strategies)) and rng.random() < 1 / 2
+    return _repeat_or_explore(question, rng, sampler, awaited if skips_awaited else ())
 
 
 def _repeat_or_explore(

@@ -10,7 +10,7 @@ from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.feedback import informative, remembered
 from wsaios.kernel.goals.fitness import score
 from wsaios.kernel.goals.goal import GoalOptions
-from wsaios.kernel.goals.space import strategy_of
+from wsaios.kernel.goals.space import setting_key, strategy_of
 from wsaios.kernel.ports.search import Question
 from wsaios.scheduler.core.goals.metric import Metric
 from wsaios.scheduler.expressions import Cel
@@ -75,3 +75,12 @@ def test_a_strategy_without_scores_does_not_starve_the_others(seed):
     counts = Counter((cycle.strategy, cycle.params["tone"]) for cycle in cycles[50:])
     assert counts[rated.key, 3] > 25
     assert any(strategy == silent.key for strategy, _ in counts)
+
+
+def test_a_setting_without_a_score_does_not_take_all_turns_to_explore():
+    rng = Random(1)
+    strategy = strategy_of({"actions": ["a"], "params": {"tone": [1, 2, 3]}}, "a")
+    cycles = [Cycle(number=tone, strategy=strategy.key, params={"tone": tone}, value=tone) for tone in (1, 2)]
+    awaited = frozenset([setting_key(strategy.key, {"tone": 3})])
+    question = Question([strategy], score(cycles, OPTIONS, 0.0), "random", 10, awaited=awaited)
+    assert {suggest(question, rng).params["tone"] for _ in range(100)} == {1, 2, 3}

@@ -291,8 +291,9 @@ class GoalQueue:
         """Apply what `update` has changed before `load` to the loaded goal."""
         values = values_of(early)
         changes = {name: values.get(name) for name in early.declared}
-        if changes.get("budget"):
-            changes["budget"] = dict.fromkeys(early.declared["budget"] or ()) | changes["budget"]
+        if budget := changes.get("budget"):
+            # A unit that the update has removed must be named, or the declared amount would stay.
+            changes["budget"] = dict.fromkeys(early.declared["budget"] or ()) | budget
         self.update(early.id, **changes)
 
     def _get_or_raise(self, goal: str) -> Goal:
