@@ -7,7 +7,14 @@ from contextvars import ContextVar
 
 import pytest
 
-from tests.integration.processes.variable_handlers import import_money, import_or_load, set_in_every_call, use_loaded
+from tests.integration.processes.variable_handlers import (
+    import_money,
+    import_or_load,
+    require_loaded,
+    set_in_every_call,
+    use_django,
+    use_loaded,
+)
 from wsaios import LaneSpec, Processes, Scheduler
 from wsaios.kernel.errors import TaskFailed
 
@@ -111,6 +118,21 @@ async def test_a_lane_warns_once_of_each_variable_that_only_the_first_call_sets(
     assert of_user.startswith("job ran without the context variable 'user'")
     assert "set it in each call or at the top of a module" in of_user
     assert "the settings of decimal" in of_decimal
+
+
+@pytest.mark.slow
+async def test_a_call_that_fails_for_lack_of_a_variable_gets_the_warning(tmp_path, caplog):
+    assert await results_of(tmp_path, require_loaded, [{}] * 2) == ["loaded", None]
+    (warning,) = warnings_in(caplog)
+    assert "the context variable 'model'" in warning
+
+
+@pytest.mark.slow
+async def test_a_lost_time_zone_of_django_is_told_apart_from_its_cache_and_a_restored_language(tmp_path, caplog):
+    pytest.importorskip("django")
+    assert await results_of(tmp_path, use_django, [{}] * 2) == ["UTC+09:00", "UTC"]
+    (warning,) = warnings_in(caplog)
+    assert "Django's time zone" in warning
 
 
 @pytest.mark.slow

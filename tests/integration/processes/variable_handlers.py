@@ -1,6 +1,7 @@
 """Handlers that set context variables. No import here may use `decimal`, or all calls would share its context."""
 
 import asyncio
+import datetime as dt
 import decimal
 import functools
 import importlib
@@ -12,6 +13,7 @@ import structlog
 from wsaios import GiveUp
 
 USER = ContextVar("user", default="nobody")
+MODEL = ContextVar("model")
 
 
 async def import_in_coroutine():
@@ -44,6 +46,35 @@ def load():
 def use_loaded():
     load()
     return [USER.get(), decimal.getcontext().prec]
+
+
+@functools.cache
+def load_model():
+    MODEL.set("loaded")
+
+
+def require_loaded():
+    load_model()
+    try:
+        return MODEL.get()
+    except LookupError as error:
+        raise GiveUp(str(error)) from error
+
+
+def use_django():
+    import django  # noqa: PLC0415
+    from django.conf import settings  # noqa: PLC0415
+    from django.core.cache import cache  # noqa: PLC0415
+    from django.utils import timezone, translation  # noqa: PLC0415
+
+    if not settings.configured:
+        settings.configure(TIME_ZONE="UTC")
+        django.setup()
+        timezone.activate(dt.timezone(dt.timedelta(hours=9)))
+        with translation.override("de"):
+            translation.gettext("Monday")
+    cache.get("greeting")
+    return timezone.get_current_timezone_name()
 
 
 def set_in_every_call(user: str):

@@ -267,8 +267,7 @@ class Child:
         start = context.copy()
         ended = context.run(call, run)
         self._variables.keep_imported(context)
-        succeeded = any(end.verdict is Verdict.SUCCEEDED for end in ended)
-        for variable in self._lost_variables.after_call(handler.name, start, context, succeeded=succeeded):
+        for variable in self._lost_variables.after_call(handler.name, start, context, ended):
             self._channel.send(VariableLost(handler.name, variable))
         return ended
 

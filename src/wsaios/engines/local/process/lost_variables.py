@@ -9,12 +9,24 @@ from contextvars import Context, ContextVar
 from typing import Any, Final
 
 from wsaios.engines.local.process.decimal_settings import DECIMAL_CONTEXT, settings_of
+from wsaios.engines.local.process.django_variables import DJANGO_VARIABLE, is_active, setting_in
 from wsaios.engines.local.process.wire import LogMessage
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.ports.engine import Ended, Verdict
 
 _MISSING: Final = object()
 _OWN_PREFIX: Final = "wsaios_"
 """Begins the names of the variables that this package sets in a call."""
+_CONTENTS: Final = {
+    "format_options": "NumPy's print options",
+    "numpy.ufunc.extobj": "NumPy's error options",
+    "current_context": "OpenTelemetry's context",
+}
+"""What well-known libraries keep in variables whose names do not say so."""
+_FLASK_ERRORS: Final = {
+    "'flask.app_ctx'": "Working outside of application context",
+    "'flask.request_ctx'": "Working outside of request context",
+}
 
 
 class LostVariables:
@@ -24,19 +36,19 @@ class LostVariables:
         # They are kept by name, because a library may create a new variable in every call.
         self._set_earlier: dict[str, set[str]] = {}
 
-    def after_call(self, handler: str, start: Context, end: Context, *, succeeded: bool) -> list[str]:
+    def after_call(self, handler: str, start: Context, end: Context, outcomes: list[Ended]) -> list[str]:
         """Return the names of the variables that an earlier call had set and this one has not.
 
         `start` and `end` have the call's variables, and the current context has those that the next call gets.
         """
         changed = [variable for variable, value in end.items() if _has_changed(variable, value, start)]
         earlier = self._set_earlier.setdefault(handler, set())
-        # A call that failed or was suspended may have ended before it could set them.
-        lost = sorted(earlier - {_name_of(variable) for variable in changed}) if succeeded else []
+        unset = earlier - {_name_of(variable, end[variable]) for variable in changed}
+        lost = sorted(name for name in unset if any(_ran_without(name, outcome) for outcome in outcomes))
         earlier.difference_update(lost)
         for variable in changed:
             if not _reaches_next_call(variable, end[variable]):
-                earlier.add(_name_of(variable))
+                earlier.add(_name_of(variable, end[variable]))
         return lost
 
 
@@ -49,13 +61,28 @@ def warning_of(handler: str, variable: str) -> LogMessage:
     return LogMessage("wsaios", logging.WARNING, message, __file__, 0, None, {})
 
 
-def _name_of(variable: ContextVar[Any]) -> str:
-    return "that holds the settings of decimal" if variable is DECIMAL_CONTEXT else repr(storable(variable.name))
+def _ran_without(name: str, outcome: Ended) -> bool:
+    """Return whether a call succeeded, or failed for lack of the variable. Others may have ended before setting it."""
+    if outcome.verdict is Verdict.SUCCEEDED:
+        return True
+    error_text = _FLASK_ERRORS.get(name, f"<ContextVar name={name}")
+    return outcome.failure is not None and error_text in outcome.failure.message
+
+
+def _name_of(variable: ContextVar[Any], value: Any) -> str:
+    if variable is DECIMAL_CONTEXT:
+        return "that holds the settings of decimal"
+    if variable.name == DJANGO_VARIABLE:
+        return f"that holds {setting_in(value)}"
+    name = repr(storable(variable.name))
+    return f"{name} (usually {_CONTENTS[variable.name]})" if variable.name in _CONTENTS else name
 
 
 def _has_changed(variable: ContextVar[Any], value: Any, start: Context) -> bool:
     if variable is DECIMAL_CONTEXT:
         return not _reaches_next_call(variable, value)
+    if variable.name == DJANGO_VARIABLE and setting_in(value) is None:
+        return False
     return value is not start.get(variable, _MISSING) and not variable.name.startswith(_OWN_PREFIX)
 
 
@@ -63,6 +90,8 @@ def _reaches_next_call(variable: ContextVar[Any], value: Any) -> bool:
     """Return whether the next call reads this value too, because an import has set it or because it is the default."""
     if variable is DECIMAL_CONTEXT:
         return settings_of(value) == settings_of(variable.get(decimal.DefaultContext))
+    if variable.name == DJANGO_VARIABLE:
+        return is_active(value)
     try:
         return variable.get() is value
     except LookupError:
