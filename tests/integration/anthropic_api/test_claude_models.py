@@ -109,6 +109,16 @@ def test_the_recorded_usage_sums_the_iterations(server, claude, streamed, compac
     assert (usage["input_tokens"], usage["output_tokens"]) == counts
 
 
+def test_the_summed_cache_writes_keep_a_count_of_zero(http, claude):
+    answer = message_with(text("Yes."))
+    writes = {"ephemeral_5m_input_tokens": 4, "ephemeral_1h_input_tokens": 0}
+    iteration = answer["usage"] | {"cache_creation_input_tokens": 4, "cache_creation": writes}
+    answer["usage"] = iteration | {"iterations": [iteration, iteration]}
+    claude.script = lambda _: Reply(200, answer)
+    usage = ok(http.post("/chat/completions", json=request(model="claude")))["usage"]
+    assert usage["cache_creation"] == writes | {"ephemeral_5m_input_tokens": 8}
+
+
 @pytest.mark.parametrize("model", ["claude", "chat"])
 def test_the_estimate_of_an_abandoned_call_counts_tool_calls_and_results_but_no_image(server, claude, provider, model):
     upstream = claude if model == "claude" else provider

@@ -252,10 +252,12 @@ def _with_iterations(usage: _Usage) -> _Usage:
     try:
         iterations = msgspec.convert(usage.iterations, list[_Usage])
         cache_writes = sum((Counter(iteration.cache_creation) for iteration in iterations), Counter[str]())
-        totals: dict[str, Any] = {"cache_creation": dict(cache_writes | Counter(usage.cache_creation))}
+        cache_writes |= Counter(usage.cache_creation)
     except (msgspec.ValidationError, TypeError):
         # Malformed counts must not spoil an answer that is paid for.
         return usage
+    # The operators of a Counter drop counts of zero, which a client may read.
+    totals: dict[str, Any] = {"cache_creation": {**(usage.cache_creation or {}), **cache_writes}}
     for name in _COUNTS:
         summed = sum(getattr(iteration, name) or 0 for iteration in iterations)
         totals[name] = max(summed, getattr(usage, name) or 0)
