@@ -15,6 +15,7 @@ OF_OTHER_PROGRAMS = {
     "ledger/postgres/driver/session.py": {"--encoding", "--locale", "--template"},  # createdb
     "monitoring/loadtest/line_chart.py": {"--page", "--ink", "--soft", "--grid", "--good", "--bad", "--info"},  # CSS
     "definitions/workflow/formats/yaml_text.py": {"--force-reinstall", "--only-binary"},  # pip
+    "server/kafka/fetcher.py": {"--reset-offsets", "--to-offset"},  # kafka-consumer-groups
 }
 # A whole command line to run in a shell is the same for every front end.
 IN_COMMAND_LINES = {
