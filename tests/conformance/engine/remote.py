@@ -12,7 +12,7 @@ from wsaios.bootstrap.transports import transports_of
 from wsaios.config.lanes import RemoteLane
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.local.tracker import silent
-from wsaios.engines.remote.engine import RemoteEngine
+from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.worker import Worker
@@ -61,9 +61,19 @@ async def no_load():
     return Load()
 
 
-def engine_without_scheduler(lane, config, transport, **options):
+def engine_without_scheduler(lane, config, transport, ownership=None, **options):
     """Return a `RemoteEngine` that tells nobody about its workers."""
-    return RemoteEngine(lane, config, transport, on_supply=lambda _: None, on_joined=lambda *_: None, **options)
+    ownership = ownership or Ownership(secrets.token_hex(8))
+    return RemoteEngine(
+        lane,
+        config,
+        transport,
+        ownership=lambda: ownership,
+        dispatcher=lambda: None,
+        on_supply=lambda _: None,
+        on_joined=lambda *_: None,
+        **options,
+    )
 
 
 class JoiningRouter(Router):

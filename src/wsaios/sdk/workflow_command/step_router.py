@@ -115,14 +115,20 @@ class StepRouter(Router):
 
         warn = self._wiring.log.warning
         transport = SocketSchedulerTransport(self._ledger, warn, STEP_WORKER)
+        # The socket belongs to one ledger, so the ledger needs no identity of its own.
+        ownership = Ownership(STEP_WORKER, self._epoch, self._adoptable, workers=expected)
         self._pinned = pinned = PinnedEngine(
-            STEP_WORKER, PINNED_LANE, transport, on_supply=self._retry_returned, on_joined=lambda *_: None, warn=warn
+            STEP_WORKER,
+            PINNED_LANE,
+            transport,
+            ownership=lambda: ownership,
+            dispatcher=lambda: self._wiring.calls,
+            on_supply=self._retry_returned,
+            on_joined=lambda *_: None,
+            warn=warn,
         )
         transport.on_disconnect = pinned.drop_worker
-        pinned.dispatcher = self._wiring.calls
         pinned.listen_s = _POLL_S
-        # The socket belongs to one ledger, so the ledger needs no identity of its own.
-        pinned.ownership = Ownership(STEP_WORKER, self._epoch, self._adoptable, workers=expected)
         self._engines.append(pinned)
         await pinned.start(sink)
         return pinned

@@ -49,8 +49,8 @@ class Lane:
 
     async def owner(self, ownership, *, commits=True, config=None, joins=True, prefetches=False):
         """Start an owner, which displaces the previous one as a listener. Its reports are in `reports`."""
-        engine = engine_without_scheduler("lane", config or self.config, self)
-        engine.ownership, engine.reports = ownership, []
+        engine = engine_without_scheduler("lane", config or self.config, self, ownership)
+        engine.reports = []
         engine.prefetches = prefetches
         self.owners.append(engine)
 

@@ -59,8 +59,9 @@ async def test_a_new_owner_listens_longer_for_an_expected_worker_and_during_an_o
         await first.stop()
         lane.wire.faults = 1.0
         lane.wire.connected = connected
-        second = engine_without_scheduler("lane", lane.config, lane.wire)
-        second.ownership = Ownership("ledger", 2, [(1, 1)], workers=expected)
+        second = engine_without_scheduler(
+            "lane", lane.config, lane.wire, Ownership("ledger", 2, [(1, 1)], workers=expected)
+        )
         second.listen_s = 0.2
         lane.owners.append(second)
         starting = asyncio.create_task(second.start(lambda _: asyncio.sleep(0)))
