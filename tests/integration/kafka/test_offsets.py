@@ -7,6 +7,7 @@ import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.protocol.produce import ProduceRequest
 from aiokafka.record.default_records import DefaultRecordBatchBuilder
+from aiokafka.record.util import calc_crc32c
 
 from tests.integration.kafka.helpers import Source, metric, wait_for_log
 from tests.polling import until
@@ -15,6 +16,13 @@ from tests.servers.kafka_proxy import EMPTY_MARKER, KafkaProxy
 
 pytestmark = pytest.mark.slow
 TIMESTAMP_MS = 4_000_000_000_000
+
+
+async def send_batches(kafka, topic, batches):
+    """Send pairs of a partition and an encoded batch. Unlike a real broker, the mock accepts a wrong checksum."""
+    async with AIOKafkaProducer(bootstrap_servers=kafka.mock.address) as producer:
+        request = ProduceRequest(None, 1, 10_000, [(topic, batches)])
+        await producer.client.send(producer.client.get_random_node(), request)
 
 
 def test_start_latest_skips_only_what_came_before_the_group(kafka, tmp_path):
@@ -26,6 +34,21 @@ def test_start_latest_skips_only_what_came_before_the_group(kafka, tmp_path):
     source.send(("a", {"n": 2}))
     with source.served():
         assert source.numbers(1) == [2]
+
+
+def test_start_latest_skips_an_oldest_record_that_cannot_be_decoded(kafka, tmp_path):
+    source = Source(kafka, tmp_path, start="latest")
+    builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1000)
+    builder.append(0, None, None, b"{}", [("caf?", b"")])
+    batch = bytes(builder.build()).replace(b"caf?", "café".encode("latin-1"))
+    # The checksum is in bytes 17 to 20, and covers all that follows.
+    batch = batch[:17] + calc_crc32c(batch[21:]).to_bytes(4) + batch[21:]
+    asyncio.run(send_batches(kafka, source.topic, [(0, batch)]))
+    with source.served() as served:
+        until(lambda: "skips 1 record" in served.output or "cannot be read" in served.output)
+        assert "cannot be read" not in served.output
+        source.send(("a", {"n": 1}))
+        assert source.numbers(1) == [1]
 
 
 def test_start_latest_also_holds_for_a_group_that_loses_its_offsets_while_it_is_read(kafka, tmp_path):
@@ -55,15 +78,9 @@ def test_a_corrupt_batch_loses_no_record_of_another_partition(kafka, tmp_path):
         builder.append(0, None, None, b'{"n": %d}' % n, [])
         batches.append((n, bytes(builder.build()).replace(b'"n": 8', b'"n": ?')))
 
-    async def send():
-        # Unlike a real broker, the mock stores a batch whose checksum is wrong.
-        async with AIOKafkaProducer(bootstrap_servers=kafka.mock.address) as producer:
-            request = ProduceRequest(None, 1, 10_000, [(source.topic, batches)])
-            await producer.client.send(producer.client.get_random_node(), request)
-
     with source.served() as served:
         until(lambda: metric(served, "connected"))
-        asyncio.run(send())
+        asyncio.run(send_batches(kafka, source.topic, batches))
         wait_for_log(served, "Invalid CRC")
     assert source.committed() <= len(set(source.calls()))
 

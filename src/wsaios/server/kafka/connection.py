@@ -127,7 +127,7 @@ async def first_record(login: Login, partition: TopicPartition, offset: int) -> 
         await consumer.start()
         consumer.assign([partition])
         consumer.seek(partition, offset)
-        with suppress(errors.KafkaError):
+        with suppress(Exception):  # aiokafka passes on the errors of its decoders
             if batches := await consumer.getmany(timeout_ms=_SAMPLE_TIMEOUT_MS, max_records=1):
                 return batches[partition][0]
         return None
