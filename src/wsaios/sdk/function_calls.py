@@ -15,9 +15,14 @@ P = ParamSpec("P")
 R = TypeVar("R")
 HANDLER_DEFAULTS: Final = "_handler_defaults"
 """The option through which a client's `enqueue` passes `Registered.defaults` to its `submit`."""
-FITS_CALLER: Final = "_fits_caller"
-"""The option through which it says that it has checked the arguments against the function."""
 _LOST_WITHOUT_SCHEDULER: Final = {"priority": int, "delay_s": float}
+
+
+class CheckedArguments(dict[str, object]):
+    """Arguments that `enqueue` has checked against their function.
+
+    An option cannot say this, because a user's own version of `submit` may not accept it.
+    """
 
 
 def registered_as(handler: Handler) -> Registered:

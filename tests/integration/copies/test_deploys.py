@@ -118,6 +118,19 @@ async def test_the_defaults_of_a_running_scheduler_override_those_of_the_client(
         assert (await task.status()).priority == 2
 
 
+@pytest.mark.parametrize("client_class", [wsaios.Client, wsaios.AsyncClient])
+def test_enqueue_adds_no_option_for_a_subclass_that_overrides_submit(client_class, tmp_path):
+    def greet(name): ...
+
+    class FakeClient(client_class):
+        def submit(self, handler, arguments):
+            return handler, arguments
+
+    url = f"sqlite:///{tmp_path}/work.db"
+    wsaios.Scheduler(url).add_handler("greet", greet)
+    assert FakeClient(url).enqueue(greet, "Ada") == ("greet", {"name": "Ada"})
+
+
 @pytest.mark.slow
 def test_enqueued_arguments_wait_on_postgres_for_a_worker_that_takes_them(postgres, tmp_path):
     def bill(account, currency="EUR"): ...

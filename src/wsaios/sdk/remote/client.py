@@ -38,7 +38,7 @@ from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
-from wsaios.sdk.function_calls import FITS_CALLER, HANDLER_DEFAULTS
+from wsaios.sdk.function_calls import HANDLER_DEFAULTS, CheckedArguments
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
 from wsaios.sdk.operations import Operations
@@ -201,9 +201,12 @@ class AsyncClient(Operations, AsyncCalls):
             Unacknowledged: the scheduler did not come back, so the outcome is unknown.
             LedgerOwned: this ledger's leader does not accept clients.
         """
+        fits_caller = False
+        if isinstance(arguments, CheckedArguments):
+            fits_caller = True
+            arguments = dict(arguments)  # the encoders have a fast path for built-in types
         data = self._calls.encode(arguments, None, keyed="idempotency_key" in options)
         defaults = options.pop(HANDLER_DEFAULTS, None)
-        fits_caller = options.pop(FITS_CALLER, False)
         refuse_own_order_key(options, defaults)
         name = check_name("handler", handler)
         hints = encode_hints(arguments)
@@ -217,7 +220,7 @@ class AsyncClient(Operations, AsyncCalls):
     def _submit_call(
         self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
     ) -> Coroutine[Any, Any, Task]:
-        return self.submit(name, arguments, **{**options, FITS_CALLER: True})
+        return self.submit(name, CheckedArguments(arguments), **options)
 
     @watched
     async def submit_many(
@@ -463,7 +466,7 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._loop_thread)
 
     def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> BlockingTask:
-        return self.submit(name, arguments, **{**options, FITS_CALLER: True})
+        return self.submit(name, CheckedArguments(arguments), **options)
 
     def submit_many(
         self,
