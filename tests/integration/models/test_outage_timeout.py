@@ -1,6 +1,7 @@
 """A model's `outage_timeout_s` against a real server, and what `why` and `doctor` say about a model that fails."""
 
 import asyncio
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -59,6 +60,50 @@ async def test_tasks_children_and_steps_wait_for_a_refused_key_and_say_so(provid
         assert [await task.result(LIMIT_S) for task in tasks] == ["yes", ["yes"] * 8, "yes"]
         await run.result(LIMIT_S)
         assert await hints(url) == []
+
+
+async def test_a_functions_deadline_ends_the_wait_of_its_calls_unless_they_have_their_own(provider, tmp_path):
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
+    scheduler.add_model("chat", base_url=provider.url, outage_timeout_s=600)
+    now = datetime.now(UTC)
+
+    @scheduler.handler()
+    async def one(context: Context):
+        return await context.call("ask", "model/chat", {"prompt": "call"}, max_attempts=1)
+
+    @scheduler.handler()
+    async def many(context: Context):
+        return await context.call_many("ask", "model/chat", [{"prompt": "row"}], max_attempts=1)
+
+    @scheduler.handler()
+    async def later(context: Context):
+        tomorrow = now + timedelta(days=1)
+        return await context.call("ask", "model/chat", {"prompt": "later"}, max_attempts=1, deadline=tomorrow)
+
+    async with scheduler:
+        *late, waiting = [await scheduler.submit(name, deadline=now) for name in ("one", "many", "later")]
+        for task in late:
+            with pytest.raises(errors.TaskFailed, match="wrong key"):
+                await task.result(LIMIT_S)
+        await eventually(lambda: provider.prompts.count("later") > 1)
+        provider.script = lambda _: chat("yes")
+        assert await waiting.result(LIMIT_S) == "yes"
+
+
+async def test_a_call_of_a_model_without_the_setting_inherits_no_deadline(provider, tmp_path):
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
+    scheduler.add_model("chat", base_url=provider.url)
+    provider.script = lambda _: chat("yes")
+
+    @scheduler.handler()
+    async def one(context: Context):
+        return await context.call("ask", "model/chat", {"prompt": "call"})
+
+    async with scheduler:
+        task = await scheduler.submit("one", deadline=datetime.now(UTC))
+        await task.result(LIMIT_S)
+        [step] = await scheduler.task_steps(task.id)
+        assert (await scheduler.status(step.child)).deadline is None
 
 
 async def test_doctor_names_a_waiting_task_although_its_model_answers_others(provider, tmp_path):
