@@ -259,9 +259,15 @@ def test_a_recognised_text_is_sent_in_parts(provider):
 
 @pytest.mark.parametrize("words", [RUN, FLOW])
 def test_a_page_that_only_now_counts_as_a_scan_keeps_its_answer_until_reread(command, provider, monkeypatch, words):
-    write({"in/b.pdf": drawn_pdf(SCAN + typed("Filed and sealed. " * 14, y=3, size=2))})
+    for name, stamp in {"in/b.pdf": "Filed and sealed. ", "front.pdf": "Signed and dated. "}.items():
+        write({name: drawn_pdf(SCAN + typed(stamp * 14, y=3, size=2))})
+    write({"back.pdf": grey(BLANK, kind="PDF")})
+    with_blank_page = PdfWriter()
+    with_blank_page.append("front.pdf")
+    with_blank_page.append("back.pdf")
+    with_blank_page.write("in/both sides.pdf")
     with monkeypatch.context() as earlier:
-        earlier.setattr("wsaios.tables.documents.pdf.text.is_scanned", lambda *_, **__: False)
+        earlier.setattr("wsaios.tables.documents.pdf.text.is_scanned", lambda _, text, **__: not text)
         earlier.setattr("wsaios.tables.files.reader_pool.has_all_libraries", lambda: False)
         for module in ("tables.files.texts", "batches.plan.planner"):
             earlier.setattr(f"wsaios.{module}.readers_version", lambda: "earlier")
@@ -271,4 +277,4 @@ def test_a_page_that_only_now_counts_as_a_scan_keeps_its_answer_until_reread(com
     assert "--reread" in command(*words, "--ocr")
     assert provider.prompts == ["added"]
     command(*words, "--ocr", "--reread")
-    assert len(provider.prompts) == 2
+    assert len(provider.prompts) == 3

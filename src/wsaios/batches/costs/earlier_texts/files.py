@@ -85,10 +85,18 @@ class FileTexts:
     async def _stored(self, numbers: Iterable[int], key_of: Callable[[int], str]) -> NumberedDocuments:
         tracked = self._tracked(numbers)
         async for position, document in stored_documents(self._ask, list(map(key_of, tracked))):
-            # A reader that saw no scan in a file gave the same text with and without the option `ocr`.
-            saw_no_scan = document.text and not (document.is_scan or document.is_recognised or document.pages)
-            if saw_no_scan or self._table.may_keep(tracked[position], document):
-                yield tracked[position], document
+            number = tracked[position]
+            if self._table.may_keep(number, document) or self._was_same_with_ocr(number, document):
+                yield number, document
+
+    def _was_same_with_ocr(self, number: int, earlier: Document) -> bool:
+        """Return whether an earlier reader gave this text with the option ``ocr`` too.
+
+        It did if it saw no scans, or only those in which nothing is recognised, such as the blank back of a sheet.
+        """
+        if not earlier.text or earlier.is_recognised or earlier.pages is not None:
+            return False
+        return not earlier.is_scan or earlier.unread == self._table.texts.get(number - 1).unread
 
     def _tracked(self, numbers: Iterable[int]) -> list[int]:
         return sorted(number for number in numbers if number - 1 in self._table.texts.digests)
