@@ -10,10 +10,10 @@ import os, pathlib, time
 PRICE = pathlib.Path("price").read_text()
 
 def quote():
-    print("quoted", PRICE)
+    print(f"quoted {PRICE}", flush=True)
 
 def hold():
-    print("holding")
+    print("holding", flush=True)
     while not os.path.exists("go"):
         time.sleep(0.1)
 """

@@ -15,12 +15,13 @@ from tests.polling import until
 
 pytestmark = pytest.mark.slow
 JOBS = """
-import asyncio, os, time
+import asyncio, os, signal, sqlite3, time
 from pathlib import Path
 import wsaios
 
 PRICE = Path("price").read_text()
 LOOPS = set()
+DATABASE = sqlite3.connect(":memory:")
 
 def quote(n: int = 0):
     return PRICE
@@ -39,6 +40,15 @@ async def ask(context: wsaios.Context):
 
 def table():
     return wsaios.map([{"text": "row"}], model="chat", prompt="{text}"), wsaios.map([{"n": 1}], handler="jobs:quote")
+
+async def query(context: wsaios.Context):
+    signal.signal(signal.SIGALRM, signal.SIG_IGN)
+    context.state.set("answer", DATABASE.execute("select 42").fetchone()[0])
+    return context.state.get("answer")
+
+async def block_and_query(context: wsaios.Context):
+    hold()
+    return await query(context)
 
 async def count_loops():
     LOOPS.add(asyncio.get_running_loop())
@@ -256,6 +266,35 @@ def test_map_in_a_step_uses_the_leaders_model_and_the_commands_function(terminal
     assert "25" in quoted.values()
 
 
+@pytest.mark.usefixtures("leader")
+def test_joined_and_nested_coroutines_run_in_the_main_thread(terminal):
+    query = {"id": "query", "handler": "jobs:query", "max_attempts": 1}
+    nested = {"id": "nested", "command": [*WSAIOS, *define("inner", query)], "max_attempts": 1}
+    result = result_of(terminal.start(*define("second", query, nested)))
+    assert result["query"] == 42
+    assert json.loads(result["nested"]["stdout"])["result"] == {"query": 42}
+
+
+def test_a_coroutine_that_uses_the_state_between_two_leaders_is_repeated_without_using_an_attempt(terminal, leader):
+    second = start_holding(terminal, {"id": "query", "handler": "jobs:block_and_query", "max_attempts": 1})
+    stop(leader)
+    release()
+    assert result_of(second) == {"query": 42}
+    assert log() == ONCE * 2
+
+
+@pytest.mark.parametrize("earlier_leads", [True, False])
+def test_commands_without_python_steps_share_a_ledger_with_0_9_0(terminal, tmp_path, earlier_leads):
+    earlier = copy(terminal)
+    earlier.environment = terminal.environment | environment_of("0.9.0", tmp_path / "release")
+    first, second = (earlier, terminal) if earlier_leads else (terminal, earlier)
+    start_waiting(first, "first", {"id": "approval"} | APPROVAL)
+    steps = {"id": "ask", "model": "chat", "args": {"prompt": "hello"}}, {"id": "program", "command": ["true"]}
+    second.run(*batch(terminal, ["row"]))
+    assert "joined" in second.run(*define("second", *steps)).err
+    assert terminal.bought == ["row", "hello"]
+
+
 def test_coroutines_keep_their_event_loop_after_the_ledger_was_given_up(terminal):
     count = {"id": "before", "handler": "jobs:count_loops"}
     first = start_waiting(terminal, "first", count, count | APPROVAL | {"id": "after"})
@@ -283,7 +322,7 @@ def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrate
     first = start_waiting(earlier, "first", QUOTE | APPROVAL)
     Path("price").write_text("25")
     second = terminal.start(*define("second", QUOTE))
-    second.wait_for("release; to upgrade that command")
+    second.wait_for("because it differs in its release; to upgrade that command")
     approve(terminal)
     assert result_of(first)["quote"] == "20"
     assert result_of(second)["quote"] == "25"
