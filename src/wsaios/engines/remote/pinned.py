@@ -10,7 +10,7 @@ from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.engine import RemoteEngine
 from wsaios.engines.remote.matching import Needs
 from wsaios.engines.remote.roster import Member
-from wsaios.kernel.ports.engine import Ended, Returned, Work
+from wsaios.kernel.ports.engine import Ended, OutcomeSink, Returned, Work
 
 PINNED_LANE: Final = RemoteLane("celery", heartbeat_s=0.25, missed_heartbeats=sys.maxsize, adopt_s=10.0)
 """Only its timings are used. A call may block its worker for any time, so only `drop_worker` counts one as lost."""
@@ -18,6 +18,12 @@ PINNED_LANE: Final = RemoteLane("celery", heartbeat_s=0.25, missed_heartbeats=sy
 
 class PinnedEngine(RemoteEngine):
     """Sends a call of any lane and handler to the worker whose id is the call's `key`."""
+
+    async def start(self, sink: OutcomeSink) -> None:
+        """Find the workers, and adopt the running attempts that they hold."""
+        # A session ends with its connection, so it loses no message. Copies of a large one would delay all others.
+        self._roster.resends = False
+        await super().start(sink)
 
     def has_worker(self, worker: str) -> bool:
         """Return whether a worker takes calls now."""

@@ -82,6 +82,9 @@ class Worker:
             of an application's copy runs no models, and ignores them.
     """
 
+    _resends = True
+    """Whether a message is sent again if its acknowledgement is late."""
+
     def __init__(
         self,
         name: str,
@@ -214,7 +217,7 @@ class Worker:
     def _send_due(self) -> None:
         """Send a heartbeat, and again whatever may have been lost."""
         self._beat_s = time.monotonic()
-        if self.connected() and (overdue := self._link.overdue()):
+        if self._resends and self.connected() and (overdue := self._link.overdue()):
             self._send(self._link.sent - len(overdue) + 1, *overdue)
         self._send(0, self._heartbeat())
         if self.connected() and self._channel is not None:

@@ -21,6 +21,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.engines.remote.channel import Channel
 from wsaios.engines.remote.messages import Load, Registration
 from wsaios.engines.remote.pinned import PINNED_LANE
+from wsaios.engines.remote.transport import Deliver
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, Report, WorkerLost
@@ -35,10 +36,12 @@ _POLL_S: Final = 0.05
 class WorkerOnCommandLoop(Worker):
     """A worker that shares its event loop with a command, which may become the `leader` itself."""
 
+    _resends = False
+
     def __init__(
         self, name: str, ledger: Path, engine: LocalEngine, leader: Callable[[], Reached | None], log: StderrLog
     ) -> None:
-        self._connection = _TransportInThread(ledger)
+        self._connection = _TransportInThread(ledger, STEP_WORKER)
         self._leader = leader
         self._interrupted: set[AttemptRef] = set()
         super().__init__(
@@ -99,11 +102,11 @@ class _StepChannel(Channel):
 
 
 class _TransportInThread(SocketWorkerTransport):
-    def __init__(self, ledger: Path) -> None:
-        super().__init__(ledger, STEP_WORKER)
-        self._loop = (sockets.LOOP_FACTORY or asyncio.new_event_loop)()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="wsaios-steps", daemon=True)
-        self._thread.start()
+    async def open(self, worker: str, deliver: Deliver) -> None:
+        # On Windows, a loop that is created or closed in the main thread replaces the wakeup socket for signals.
+        self._loop = await asyncio.to_thread(sockets.LOOP_FACTORY or asyncio.new_event_loop)
+        threading.Thread(target=self._serve, name="wsaios-steps", daemon=True).start()
+        await super().open(worker, deliver)
 
     @property
     def is_connected(self) -> bool:
@@ -116,5 +119,7 @@ class _TransportInThread(SocketWorkerTransport):
     async def close(self) -> None:
         await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(super().close(), self._loop))
         self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
+
+    def _serve(self) -> None:
+        self._loop.run_forever()
         self._loop.close()
