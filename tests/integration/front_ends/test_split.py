@@ -219,3 +219,12 @@ def test_contracts_become_passages_with_the_built_in_model():
     for row in ask(CONTRACTS, model=MINILM, split=800, limit=3):
         assert "".join(passage["text"] for passage in row["result"]) == row["text"]
         assert {len(passage["vector"]) for passage in row["result"]} == {384}
+
+
+@pytest.mark.slow
+def test_passages_that_are_too_long_for_the_built_in_model_are_warned_of(command):
+    required_weights()
+    write_rows({"a": report("north", 100), "b": "short"})
+    words = (*RUN, "--model", MINILM, "--quiet")
+    assert "only the start of 1 of 2 parts" in command(*words, "--split", "12000")
+    assert "only the start" not in command(*words, "--split", "600")

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.batches.plan.attachments import Attachments
-from wsaios.batches.plan.built_in_labels import built_in_warnings
+from wsaios.batches.plan.built_in_warnings import built_in_warnings, long_passage_warning
 from wsaios.batches.plan.documents import DocumentAttachments, document_use
 from wsaios.batches.plan.handlers import (
     add_callee,
@@ -441,9 +441,7 @@ def prepare(
         file.prepare_for(document_use(request, prompts, models.config.payloads.model_bytes))
     progress = ReadingProgress(on_phase, on_done)
     only_wanted = bool(columns.pairs) or (accepted is not None if prompts is None else prompts.template is not None)
-    only_wanted = only_wanted and not request.store_columns
-    table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
-    check_ocr(request, table)
+    table = _open_table(request, file, wanted, only_wanted=only_wanted and not request.store_columns)
     prompt_columns = wanted_columns(columns, None, required, accepted, prompts)
     # A handler may need a value in each of its columns, and a row cannot do without its id.
     needed = [*(wanted if prompts is None else ()), *filter(None, [request.id_column])]
@@ -486,6 +484,8 @@ def prepare(
     finally:
         for note in table.notes:
             on_note(note)
+    if rows and (warning := long_passage_warning(request, handler, splitter, table, models.config.models)):
+        on_note(warning)
     kept = (
         KeptColumns(table, intake, checked, "" if paths is None else paths.results.name, keep_all=request.keep_columns)
         if request.keep_columns or table.always_kept
@@ -522,6 +522,12 @@ def prepare(
         splitter=splitter,
         split=split,
     )
+
+
+def _open_table(request: BatchRequest, file: Source, wanted: tuple[str, ...], *, only_wanted: bool) -> InputTable:
+    table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
+    check_ocr(request, table)
+    return table
 
 
 def _load(request: BatchRequest, table: InputTable, progress: ReadingProgress, given: Supplied) -> None:

@@ -121,6 +121,10 @@ class MiniLm:
         counts = Counter(tokens)
         return [label for label, ids in zip(labels, tokens, strict=True) if counts[ids] > 1]
 
+    def is_too_long(self, text: str) -> bool:
+        """Return whether the model reads only the start of a text."""
+        return len(self._tokenizer.encode(text).ids) > self._max_tokens
+
     def _labels_of(self, row: object) -> LabelSet | None:
         if not isinstance(row, dict) or (labels := labels_in(row.get("schema"))) is None:
             return None
@@ -165,7 +169,7 @@ class MiniLm:
         """Return the `label_warning` of a text."""
         if not text.isascii() and self._is_unreadable(text):
             return UNREADABLE_PROMPT
-        return CUT_PROMPT if len(self._tokenizer.encode(text).ids) > self._max_tokens else ""
+        return CUT_PROMPT if self.is_too_long(text) else ""
 
     def _is_unreadable(self, text: str) -> bool:
         letters = list(filter(str.isalpha, text))

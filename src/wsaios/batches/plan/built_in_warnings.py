@@ -1,18 +1,26 @@
-"""Warn of a prompt or of labels with which a built-in model would label badly."""
+"""Warn of prompts or labels with which a built-in model would give poor results."""
 
 import re
 from collections.abc import Container, Iterator, Mapping
-from typing import Final
+from itertools import islice
+from typing import TYPE_CHECKING, Final
 
 from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.rows.prompts import Prompts
+from wsaios.batches.rows.splitter import Splitter
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.models import BuiltInHandler, open_model
 from wsaios.inference.weights import BUILT_IN, MULTILINGUAL, other_model_hint
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import MissingExtra, ModelUnavailable
 from wsaios.kernel.message import option
+from wsaios.kernel.views import amount
+from wsaios.tables.source import InputTable
 
+if TYPE_CHECKING:
+    from wsaios.inference.minilm import MiniLm
+
+_MAX_CHECKED_PARTS: Final = 1000
 _WORD: Final = re.compile(r"[\u3040-\u9fff]{1,2}|[^\W\d\u3040-\u9fff]+")
 """A word. Chinese and Japanese have no spaces, so two of their characters count as one."""
 _MAX_HEADING_WORDS: Final = 3
@@ -29,8 +37,7 @@ def built_in_warnings(
 ) -> Iterator[str]:
     """Yield the warnings for a batch whose first `handler` is a built-in model that chooses labels."""
     name = request.model or ""
-    is_on_server = name == MULTILINGUAL and request.base_url is not None
-    if name not in BUILT_IN or is_on_server or name in declared or prompts is None or prompts.labels is None:
+    if not _is_built_in(request, declared) or prompts is None or prompts.labels is None:
         return
     template = prompts.template
     if template is not None and any(map(_is_instruction, template.literals)):
@@ -44,6 +51,35 @@ def built_in_warnings(
         yield f"warning: {name} cannot tell the labels {listed(alike)} apart; " + remedy
 
 
+def long_passage_warning(
+    request: BatchRequest, handler: Handler, splitter: Splitter | None, table: InputTable, declared: Container[str]
+) -> str | None:
+    """Return a warning if a built-in model would embed only the start of some parts. A vector has no mark for that."""
+    prompts = None if splitter is None else splitter.selection.prompts
+    if splitter is None or prompts is None or not prompts.gives_vectors or not _is_built_in(request, declared):
+        return None
+    parts = islice((part for part in splitter.parts(table.rows()) if not part.failure), _MAX_CHECKED_PARTS)
+    try:
+        model = _model(request.model or "", handler)
+        too_long = [model.is_too_long(splitter.template.render(part.values)) for part in parts]
+    except (MissingExtra, ModelUnavailable):  # only the machine of a running scheduler has the model
+        return None
+    if not any(too_long):
+        return None
+    checked = ("the first " if len(too_long) == _MAX_CHECKED_PARTS else "") + amount(len(too_long), "part")
+    return f"warning: {model.name} embeds only the start of {sum(too_long):,} of {checked}; " + request.split_advice
+
+
+def _is_built_in(request: BatchRequest, declared: Container[str]) -> bool:
+    name = request.model or ""
+    is_on_server = name == MULTILINGUAL and request.base_url is not None
+    return name in BUILT_IN and not is_on_server and name not in declared
+
+
+def _model(name: str, handler: Handler) -> "MiniLm":
+    return handler.function.model if isinstance(handler.function, BuiltInHandler) else open_model(name)
+
+
 def _is_instruction(text: str) -> bool:
     """Return whether the text between two placeholders is more than a heading such as ``Ticket:``."""
     max_words = _MAX_WORDS_BEFORE_COLON if text.rstrip().endswith(":") else _MAX_HEADING_WORDS
@@ -52,7 +88,6 @@ def _is_instruction(text: str) -> bool:
 
 def _alike_labels(name: str, handler: Handler, labels: Mapping[str, str]) -> list[str]:
     try:
-        model = handler.function.model if isinstance(handler.function, BuiltInHandler) else open_model(name)
-        return model.alike_labels(labels)
+        return _model(name, handler).alike_labels(labels)
     except (MissingExtra, ModelUnavailable):  # only the machine of a running scheduler has the model
         return []
