@@ -60,3 +60,23 @@ def test_a_loop_runs_again_only_when_something_that_it_reads_has_changed():
     assert not fires_for("second")
     relations.update_entity("a", rank=41)
     assert fires_for("first")
+
+
+@pytest.mark.parametrize(
+    "when, fires",
+    [
+        ("PAGES.exists(p, p.attrs.rank > 25)", True),
+        ("!PAGES.all(p, p.attrs.rank <= 25)", True),
+        ("PAGES.exists(p, p.attrs.rank > 99)", False),
+        ("size(PAGES.filter(p, p.attrs.rank > 25)) > 0", False),
+    ],
+)
+@pytest.mark.parametrize("unranked", [{}, {"rank": None}])
+def test_an_entity_without_the_attribute_does_not_hide_a_later_one_that_decides(when, fires, unranked):
+    relations = RelationStore()
+    relations.add_entity("new", "page", **unranked)
+    relations.add_entity("poor", "page", rank=30.5)
+    rules = RuleEngine(expressions=Cel())
+    rules.add("rule", when=when.replace("PAGES", "relations.by_type.page"), then={"forbid": "publish"})
+    verdict = rules.advise({"id": "g"}, [], StateStore(), relations)
+    assert (bool(verdict.fired), bool(verdict.errors)) == (fires, not fires)

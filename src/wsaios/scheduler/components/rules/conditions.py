@@ -162,7 +162,7 @@ def _evaluate(rule: Rule, results: Results, graph: _RelationsView, last_evaluati
         # A loop over many entities is slow. Do not repeat it for each goal, or after a change elsewhere in the graph.
         inputs = msgspec.json.encode({path[0]: context[path[0]] for path in rule.reads})
         if rule.name not in last_evaluations or last_evaluations[rule.name].inputs != inputs:
-            last_evaluations[rule.name] = _evaluation(rule, context)._replace(inputs=inputs)
+            last_evaluations[rule.name] = _evaluation_over_entities(rule, context)._replace(inputs=inputs)
         evaluation = last_evaluations[rule.name]
     else:
         evaluation = _evaluation(rule, context)
@@ -172,6 +172,28 @@ def _evaluate(rule: Rule, results: Results, graph: _RelationsView, last_evaluati
         results.errors[rule.name] = evaluation.error
     if evaluation.holds or (evaluation.error and rule.on_error == "fire"):
         results.fired.add(rule.name)
+
+
+def _evaluation_over_entities(rule: Rule, context: Mapping[str, Any]) -> _Evaluation:
+    """Evaluate a condition that reads ``by_type``.
+
+    In CEL, an element that decides ``exists`` or ``all`` overrides the errors of the others, but the library stops at
+    the first error. So a loop that has failed runs again, with the entities that lack attributes last.
+    """
+    evaluation = _evaluation(rule, context)
+    if not evaluation.error or not rule.attributes:
+        return evaluation
+    relations = context["relations"]
+    reordered = {
+        etype: sorted(entities, key=_count_attributes, reverse=True) for etype, entities in relations["by_type"].items()
+    }
+    if reordered == relations["by_type"]:
+        return evaluation
+    return _evaluation(rule, {**context, "relations": {**relations, "by_type": reordered}})
+
+
+def _count_attributes(entity: Mapping[str, Any]) -> int:
+    return sum(value is not None for value in entity["attrs"].values())
 
 
 def _evaluation(rule: Rule, context: Mapping[str, JsonValue]) -> _Evaluation:
