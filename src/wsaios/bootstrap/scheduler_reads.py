@@ -24,17 +24,6 @@ class SchedulerReads(AsyncReads):
         self._thread = CallThread("wsaios-scanner")
         self._may_connect = False
         self._second: tuple[Ledger, Reads] | None = None
-        self._on_standby: tuple[Ledger, Reads] | None = None
-
-    def on_standby(self) -> Reads:
-        """Return blocking queries on a connection of their own, for a scheduler that has not opened the ledger."""
-        if self._on_standby is None:
-            self._on_standby = self._connect()
-        return self._on_standby[1]
-
-    def _connect(self) -> tuple[Ledger, Reads]:
-        ledger = ledger_of(self._url, Settings(only_client=True))
-        return ledger, cast("Reads", LazyReads(ledger))
 
     def start(self) -> None:
         """Allow the second connection, unless the ledger is in memory."""
@@ -42,12 +31,8 @@ class SchedulerReads(AsyncReads):
         self._may_connect = location.remote or location.path is not None
 
     async def stop(self) -> None:
-        """Close the further connections, after the scans that have been asked for."""
+        """Close the second connection, after the scans that have been asked for."""
         self._may_connect = False
-        if self._on_standby is not None:
-            ledger, _ = self._on_standby
-            self._on_standby = None
-            ledger.close()
         if self._second is not None:
             ledger, _ = self._second
             self._second = None
@@ -60,7 +45,8 @@ class SchedulerReads(AsyncReads):
         if not self._may_connect:
             return await super().sized_totals(tenant)
         if self._second is None:
-            self._second = self._connect()
+            ledger = ledger_of(self._url, Settings(only_client=True))
+            self._second = ledger, cast("Reads", LazyReads(ledger))
             self._thread.start()
         _, reads = self._second
         try:

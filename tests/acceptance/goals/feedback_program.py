@@ -20,7 +20,6 @@ async def report(scheduler, goal, rng, number):
             await asyncio.to_thread(scheduler.goals.feedback, task_id, **values)
         else:
             scheduler.goals.feedback(task_id, **values)
-            await scheduler.flush()
     for name, value in values.items():
         print("acknowledged", task_id, name, value, flush=True)
 

@@ -52,3 +52,17 @@ def test_every_acknowledged_value_is_on_its_own_cycle(kind, history, kills, requ
         assert clicks in possible[cycle.number, "clicks"]
         assert cycle.value == (None if None in {rank, clicks} else clicks - rank + cycle.params["length"])
     assert 0 < goal["awaiting_feedback"] == sum(cycle.value is None for cycle in cycles) < len(cycles)
+
+
+@pytest.mark.parametrize("role", ["leader", "standby"])
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"])
+def test_feedback_on_the_event_loop_survives_a_kill_right_after_the_call(kind, role, request, tmp_path):
+    url = request.getfixturevalue("postgres").fresh() if kind == "postgres" else f"sqlite:///{tmp_path}/work.db"
+    command = [sys.executable, PROGRAM.with_name("killed_reporter.py"), url, role]
+    done = forked.run(command, env=environment(), timeout=100, check=False, capture_output=True, text=True)
+    assert done.returncode == -signal.SIGKILL, done.stderr
+    with Client(url) as client:
+        (goal,) = client.goals.all()
+        (cycle,) = client.goal_cycles(goal["id"])
+        client.goals.feedback(cycle.tasks[0], clicks=10)
+        assert client.goal_cycles(goal["id"])[0].feedback == {"rank": 3, "clicks": 10}

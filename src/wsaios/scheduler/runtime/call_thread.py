@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
 from queue import SimpleQueue
 from typing import Any, TypeVar
@@ -10,7 +11,7 @@ from typing import Any, TypeVar
 from wsaios.kernel.errors import NotRunning
 
 T = TypeVar("T")
-Job = tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]
+Job = tuple[asyncio.Future[Any] | Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
 class CallThread:
@@ -41,6 +42,14 @@ class CallThread:
             self._jobs.put((future, function, arguments))
         return future
 
+    def call_blocking(self, function: Callable[..., T], *arguments: object) -> T:
+        """Do what `call` does, but block until the result is there."""
+        if self._loop is None or self._stopped:
+            raise NotRunning(stopped=self._stopped)
+        future: Future[T] = Future()
+        self._jobs.put((future, function, arguments))
+        return future.result()
+
     def stop(self) -> None:
         """End the thread after the queued calls, and reject later ones."""
         self._stopped = True
@@ -58,12 +67,15 @@ def _run(jobs: "SimpleQueue[Job | None]", previous: threading.Thread | None) -> 
         except BaseException as caught:  # noqa: BLE001  # passed to the caller through the future
             value = None
             error = caught
+        if isinstance(future, Future):
+            _settle(future, value, error)
+            continue
         # If the event loop is closed, the remaining calls must still run: they may release the ledger.
         with suppress(RuntimeError):
             future.get_loop().call_soon_threadsafe(_settle, future, value, error)
 
 
-def _settle(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:
+def _settle(future: asyncio.Future[Any] | Future[Any], value: object, error: BaseException | None) -> None:
     if future.done():
         return
     if error is None:

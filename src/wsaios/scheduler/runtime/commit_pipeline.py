@@ -82,6 +82,10 @@ class CommitPipeline:
             pending.committed = self._thread.call(self._write_unless_broken, pending, write)
             pending.committed.add_done_callback(self._write_done)
 
+    def write_now(self, write: Callable[[], Committed]) -> None:
+        """Block until the commits in flight are durable, and then this write, which has no effects."""
+        self._thread.call_blocking(self._write_unless_broken, PendingCommit(), write)
+
     def completed(self) -> PendingCommit | None:
         """Return the oldest commit if it has completed. It stays in the pipeline until `pop`."""
         first = self._pending_commits[0] if self._pending_commits else None

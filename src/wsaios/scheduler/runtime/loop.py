@@ -17,7 +17,7 @@ from wsaios.kernel.ports.events import (
     Token,
 )
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.kernel.ports.ledger import Committed, Ledger, RecoveryState
+from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, RecoveryState
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reuse import LookUp
 from wsaios.kernel.task import Failure
@@ -217,6 +217,29 @@ class Loop:
         done = self._ledger_jobs.add(function, arguments)
         self._wake()
         return await done
+
+    def store_facts_now(self, facts: list[tuple[str, str, Any]]) -> None:
+        """Block the event loop until these facts are durable. The caller must then pass them to the core.
+
+        Raises:
+            NotRunning: the loop accepts no events.
+            Unacknowledged: the write failed, or its outcome is unknown.
+        """
+        if not self.running():
+            raise self.not_running()
+        core = self.core
+        if core is None:
+            raise Unacknowledged(self.ledger_problem() or "the scheduler is recovering from a failed commit")
+        # Standbys follow the facts by their time, so it must not pass that of a commit which is yet to be written.
+        commit = Commit(core.table.epoch, self._last_completed.effects.commit.now_us, facts=facts)
+        try:
+            self._pipeline.write_now(self._ledger.prepare(commit))
+        except WsaiosError as error:
+            self._lease_lost(error)
+            raise Unacknowledged(str(error)) from error
+        if core.drafting:
+            # The draft may write or delete older values under the same keys.
+            core.table.commit.facts += facts
 
     async def wait_loaded(self) -> None:
         """Wait until the first step since `start` has loaded the running tasks."""

@@ -2,29 +2,36 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import Any, Final
+from weakref import WeakSet
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.owner import OWNER
 from wsaios.engines.local.slot_release import CALL
-from wsaios.kernel.errors import UnknownGoal, WsaiosError
-from wsaios.kernel.goals.feedback import report_of
+from wsaios.kernel.errors import Unacknowledged, UnknownGoal, WsaiosError
+from wsaios.kernel.goals.feedback import Refusal, Report, report_of
 from wsaios.kernel.goals.goal import GoalView
 from wsaios.kernel.task import DEFAULT_TENANT
 from wsaios.scheduler.api import requests
 from wsaios.scheduler.api.requests import A, Request
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.embedded.shared_components import ComponentProxy
+from wsaios.sdk.remote.blocking import LoopThread
 from wsaios.sdk.remote.call_client import current_attempts
-from wsaios.sdk.remote.client import Client
+from wsaios.sdk.remote.client import AsyncClient, Client
 from wsaios.sdk.remote.goals import plain_options
+
+_LEADER_TIMEOUT_S: Final = 10.0
+"""How long a standby blocks for the leader's answer. It cannot take over meanwhile."""
+_INSTANCES: "Final[WeakSet[SchedulerGoals]]" = WeakSet()
+"""Lets a standby find a leader on its own event loop, which could not answer while that loop is blocked."""
 
 
 class SchedulerGoals(ComponentProxy):
     """Has the methods of `GoalQueue`. `send` answers a request here or, on a standby, passes it to the leader.
 
-    A call on the scheduler's event loop cannot wait for a commit or for the leader. It is checked at once, and stored
-    or forwarded right after it returns.
+    On the scheduler's event loop, `feedback` blocks until its values are durable. `update` is checked at once, and
+    stored or forwarded right after it returns.
     """
 
     def __init__(
@@ -45,6 +52,7 @@ class SchedulerGoals(ComponentProxy):
         self._on_standby = on_standby
         self._forwarding: asyncio.Task[None] | None = None
         self._forwarding_error: WsaiosError | None = None
+        _INSTANCES.add(self)
 
     def get(self, goal: str) -> GoalView:
         """Return a goal as a dict; see `GoalQueue.get`."""
@@ -72,21 +80,17 @@ class SchedulerGoals(ComponentProxy):
     def feedback(self, /, task_id: str, **values: float) -> None:
         """Report values for the cycle of a task or run; see `GoalQueue.feedback`."""
         report = report_of(task_id, values)
-        request = requests.GoalFeedback([report], _confining_tenant())
+        tenant = _confining_tenant()
         if self._binding.is_current():
-            reads = self._wiring.reads.on_standby() if self._on_standby() else self._wiring.reads.blocking
-            accepted = self._wiring.feedback.check_now(report, request.tenant, reads)
-            # After a takeover, a report must not overtake those that are still being forwarded.
-            if self._on_standby() or (self._forwarding is not None and not self._forwarding.done()):
-                self._forward(request)
-            else:
-                self._wiring.feedback.accept(accepted)
+            refusals = self._record_blocking(report, tenant)
         elif self._is_remote() or self._binding.is_bound():
-            if refusals := self._ask(request):
-                raise refusals[0].error()
+            refusals = self._ask(requests.GoalFeedback([report], tenant))
         else:
             with Client(self._url) as client:
                 client.goals.feedback(task_id, **values)
+            return
+        if refusals:
+            raise refusals[0].error()
 
     async def wait_forwarded(self, timeout_s: float | None = None) -> WsaiosError | None:
         """Wait until the leader has answered the forwarded calls. Return the error of one that failed, if any."""
@@ -95,6 +99,18 @@ class SchedulerGoals(ComponentProxy):
         error = self._forwarding_error
         self._forwarding_error = None
         return error
+
+    def _record_blocking(self, report: Report, tenant: str) -> list[Refusal]:
+        """Block the scheduler's event loop until the leader has stored or refused a report."""
+        if not self._on_standby():
+            return self._wiring.feedback.record_now(report, tenant)
+        for other in _INSTANCES.copy():
+            if other._leads_on_this_loop(self._url):  # noqa: SLF001  # its own class
+                return other._record_blocking(report, tenant)  # noqa: SLF001  # its own class
+        return _ask_leader(self._url, requests.GoalFeedback([report], tenant))
+
+    def _leads_on_this_loop(self, url: str) -> bool:
+        return self._url == url and self._binding.is_current() and not self._on_standby()
 
     def _ask(self, request: Request[A]) -> A:
         """Send a request from a worker or from another thread, and block until it is answered."""
@@ -111,16 +127,25 @@ class SchedulerGoals(ComponentProxy):
         if previous is not None and not previous.done():
             await asyncio.wait([previous])
         try:
-            answer = await self._send(request)
+            await self._send(request)
         except WsaiosError as error:
             self._forwarding_failed(error)
-        else:
-            if isinstance(request, requests.GoalFeedback) and answer:
-                self._forwarding_failed(answer[0].error())
 
     def _forwarding_failed(self, error: WsaiosError) -> None:
         self._forwarding_error = error
-        self._wiring.log.error("the leader has not taken a goal's feedback or update", reason=str(error))
+        self._wiring.log.error("the leader has not taken a goal's update", reason=str(error))
+
+
+def _ask_leader(url: str, request: Request[A]) -> A:
+    """Block until the leader answers, without using the running event loop."""
+    client = AsyncClient(url)
+    thread = LoopThread()
+    try:
+        return thread.run(asyncio.wait_for(client.asked(request), _LEADER_TIMEOUT_S))
+    except TimeoutError as error:
+        raise Unacknowledged(f"the leader has not answered within {_LEADER_TIMEOUT_S:g} s") from error
+    finally:
+        thread.stop(client.aclose)
 
 
 def _confining_tenant() -> str:

@@ -44,7 +44,7 @@ class FeedbackService:
             raise InvalidInput("feedback", f"a request may have at most {MAX_REPORTS:,} reports")
         cycles = await self._reads.in_thread(_find_cycles, self._reads.blocking, reports)
         accepted, refusals = self._check(reports, cycles, tenant, skips_unread=skips_unread)
-        self.accept(accepted)
+        self._accept(_changes(accepted))
         try:
             await post(self._loop, Barrier)
             for cycle, _ in accepted:
@@ -55,20 +55,21 @@ class FeedbackService:
             raise Unacknowledged(str(error)) from error
         return refusals
 
-    def check_now(self, report: Report, tenant: str, reads: Reads) -> Accepted:
-        """Check a report for a caller that cannot await. It blocks for a look-up by key, and raises a refusal."""
-        accepted, refusals = self._check([report], _find_cycles(reads, [report]), tenant, skips_unread=False)
-        if refusals:
-            raise refusals[0].error()
-        return accepted
+    def record_now(self, report: Report, tenant: str) -> list[Refusal]:
+        """Block the event loop until a report is durable or refused. Its cycle is scored in the next steps."""
+        cycles = _find_cycles(self._reads.blocking, [report])
+        accepted, refusals = self._check([report], cycles, tenant, skips_unread=False)
+        if changes := _changes(accepted):
+            self._loop.store_facts_now([(change.component, change.key, change.value) for change in changes])
+            self._accept(changes)
+        return refusals
 
-    def accept(self, accepted: Accepted) -> None:
-        """Add checked values to the next commit."""
+    def _accept(self, changes: Iterable[Change]) -> None:
+        """Pass checked values to the core, which adds them to its next commit."""
         if not self._loop.running():
             raise self._loop.not_running()
-        for cycle, values in accepted:
-            for name, value in values.items():
-                self._sink(Change(FEEDBACK, fact_key(cycle, name), value))
+        for change in changes:
+            self._sink(change)
 
     def _is_scoring(self, cycle: CycleRef) -> bool:
         core = self._loop.core
@@ -92,6 +93,12 @@ class FeedbackService:
             else:
                 accepted.append((cycle, values))
         return accepted, refusals
+
+
+def _changes(accepted: Accepted) -> list[Change]:
+    return [
+        Change(FEEDBACK, fact_key(cycle, name), value) for cycle, values in accepted for name, value in values.items()
+    ]
 
 
 def _find_cycles(reads: Reads, reports: Sequence[Report]) -> dict[str, CycleRef]:
