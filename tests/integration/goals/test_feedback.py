@@ -63,6 +63,17 @@ async def test_a_scheduler_that_is_not_started_reports_and_updates_through_the_l
         assert (later.goals.get(goal)["value"], later.goals.get(goal)["weight"]) == (3, 2)
 
 
+async def test_an_update_of_an_expired_goal_chooses_its_best_setting_again(ledger):
+    async with site(ledger) as scheduler:
+        goal, ids = await pages(scheduler, 2)
+        for rank, task_id in enumerate(ids):
+            await asyncio.to_thread(scheduler.goals.feedback, task_id, rank=rank)
+        assert scheduler.goals.get(goal)["best"]["value"] == 0
+        scheduler.goals.update(goal, direction="up")
+        view = await until(scheduler, goal, lambda view: view["best"]["value"] == 1)
+        assert (view["state"], view["cycles"]) == ("expired", 2)
+
+
 async def test_a_refused_report_changes_nothing(ledger):
     async with site(ledger) as scheduler:
         goal, (task_id,) = await pages(scheduler, 1)

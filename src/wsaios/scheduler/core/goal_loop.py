@@ -212,7 +212,11 @@ class GoalLoop:
         goal = self._goals.find(goal_id)
         now_us = self._table.now_us
         self._without_strategy.pop(goal_id, None)
-        if goal is None or (goal.done and goal_id not in self._tracked and goal_id not in self._plans.by_goal):
+        if goal is None:
+            return
+        # An update, such as of the direction, may change which setting of a finished goal is the best.
+        is_final = goal.done and goal.declared.keys() <= {"budget", "deadline"}
+        if is_final and goal_id not in self._tracked and goal_id not in self._plans.by_goal:
             return
         tracked = self._tracker.track(goal)
         if not tracked.loaded:

@@ -44,6 +44,7 @@ def test_an_option_that_cannot_work_is_refused(options, cause):
         ("feedback['rank'] * 1e+1 + result.sizes[1] + result['p 95']", 41),
         ("feedback.rank + double(params.length % 2)", 4),
         ("feedback.rank + (has(feedback.sales) ? feedback.sales : 10)", 13),
+        ("feedback.rank / size(result.sizes) + result.sizes.size() - 1", 2.5),
         ("feedback.rank + feedback.sales", None),
     ],
 )

@@ -17,6 +17,7 @@ _INTEGER: Final = re.compile(
         | (?<=[\w)\]])\[\s*\d+\s*\]              # indexes
         | \d[eE][+-]\d+                          # and exponents
         | (?<![\w.])(?P<integer>\d+)(?![\w.])
+        | (?<![\w.])(?P<size>size\([\w.]+\) | \w[\w.]*\.size\(\))
     """,
     re.VERBOSE,
 )
@@ -115,7 +116,13 @@ def _parts(value: Any, paths: Sequence[tuple[str, ...]]) -> Any:
 
 
 def _with_real_literals(source: str) -> str:
-    return _INTEGER.sub(lambda match: f"{match[0]}.0" if match["integer"] else match[0], source)
+    return _INTEGER.sub(_as_real, source)
+
+
+def _as_real(match: re.Match[str]) -> str:
+    if match["size"]:
+        return f"double({match[0]})"
+    return f"{match[0]}.0" if match["integer"] else match[0]
 
 
 def _with_real_numbers(value: Any, depth: int = 0) -> Any:
