@@ -55,6 +55,22 @@ async def test_a_caller_that_leaves_affects_nobody_else():
     assert table.queries == [[1]]
 
 
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0)])
+async def test_a_query_is_cancelled_when_its_last_caller_leaves_and_the_next_begins(order):
+    table = Table()
+    callers = [table.shared.of(key) for key in (1, 1, 3)]
+    await table.begun.wait()
+    later = table.shared.of(2)
+    for index in order:
+        assert table.queries == [[1, 3]]
+        callers[index].cancel()
+        for _ in range(10):
+            await asyncio.sleep(0)
+    assert table.queries == [[1, 3], [2]]
+    table.may_answer.set()
+    assert await later == "old"
+
+
 async def test_an_outage_costs_one_query():
     table = Table()
     table.rows[1] = outage = LedgerUnavailable("work.db", "the disk is gone")
