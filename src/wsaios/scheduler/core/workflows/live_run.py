@@ -118,6 +118,11 @@ class CompiledWorkflow:
         """The numbers of the steps that wait out short outages in an unattended run, such as one of a trigger."""
         return frozenset(step_index for step_index, step in enumerate(self.plan.steps) if waits_out_short_outages(step))
 
+    @cached_property
+    def waits_for_events(self) -> bool:
+        """Whether any step has a `wait_for`."""
+        return any(step.wait_for is not None for step in self.plan.steps)
+
     def steps_waiting_for(self, event: str) -> list[int]:
         """Return the numbers of the steps whose `wait_for` names this event."""
         if not self._by_event:

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
+from wsaios.kernel.run import StepState
 from wsaios.kernel.task import Body, Shard
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
@@ -38,6 +39,9 @@ class Pacing:
     def charge(self, costs_by_tenant: Mapping[str, int]) -> None:
         """Begin a pause if a tenant's expressions were expensive in this core step."""
         expensive = {tenant for tenant, cost in costs_by_tenant.items() if cost >= _EXPENSIVE}
+        if self.until_us is not None:
+            # Steps that `hold` lets pass must not prolong the pause, or the held ones might never start.
+            expensive -= self._tenants
         if expensive:
             # The earlier ones stay. Otherwise one tenant would evaluate during the pause of another.
             self._tenants |= expensive
@@ -49,8 +53,11 @@ class Pacing:
 
     def hold(self, step: ReadyStep) -> bool:
         """Keep a step and return True, if it has to wait for the end of a pause."""
-        live_run, _, _ = step
+        live_run, step_index, _ = step
         if self.until_us is None or live_run.run.tenant not in self._tenants:
+            return False
+        # A step that began to wait late would miss the events that are sent to all runs meanwhile.
+        if live_run.compiled.waits_for_events and live_run.states[step_index] != StepState.LIST:
             return False
         self._held.append(step)
         return True

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
-from wsaios.kernel.ports.events import Act, Scope, StartRun
+from wsaios.kernel.ports.events import Act, Scope, Signal, StartRun
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.task import NewTask
 from wsaios.sdk.workflows import Workflow
@@ -83,3 +83,26 @@ def test_a_run_that_is_stopped_during_a_pause_starts_nothing_more(verb):
     rig.until(rig.now_us + 10 * LOOK_UP_US)
     assert rig.look_ups == 1
     assert rig.core.runs.next_us() is None
+
+
+def test_a_run_that_starts_during_a_pause_misses_no_event():
+    rig = SlowCore()
+    rig.start_for("a", looked_up=LOOK_UP)
+    flow = Workflow("approve")
+    flow.step("first", wait_for={"event": "go"})
+    flow.step("optional", handler="echo", when="false", depends_on=["first"])
+    flow.step("second", wait_for={"event": "go"}, depends_on=["optional"])
+    rig.ask(lambda token: StartRun(token, NewRun(flow.check(), "{}", tenant="a")))
+    assert [rig.ask(lambda token: Signal(token, "go")) for _ in range(2)] == [1, 1]
+    assert rig.look_ups == 1
+
+
+def test_steps_that_do_not_pause_cannot_hold_back_the_others_for_ever():
+    rig = SlowCore()
+    rig.start_for("a", looked_up=LOOK_UP)
+    flow = Workflow("approve", input={"items": {"type": "array"}, "rows": {"type": "array"}})
+    flow.step("find", handler="echo", args={"looked_up": LOOK_UP.replace("item", "99")})
+    flow.step("gate", wait_for={"event": "go"}, depends_on=["find"])
+    for _ in range(3):
+        rig.ask(lambda token: StartRun(token, NewRun(flow.check(), INPUT, tenant="a")))
+    assert {"looked_up": 1} in rig.started()
