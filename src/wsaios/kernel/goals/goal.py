@@ -114,6 +114,7 @@ class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
         status: The stored state. Read `state`, which also covers goals stored without one.
         reason: Why the goal is in this state, or why it cannot make progress.
         declared: For each option that an operator has changed, the value that `add` had given it, or None.
+        added_alone: Those of these options that a client's `add` has set alone, rather than `update`.
     """
 
     id: str
@@ -127,6 +128,7 @@ class Goal(msgspec.Struct, frozen=True, omit_defaults=True):
     status: GoalState = "active"
     reason: str = ""
     declared: dict[str, Any] = {}
+    added_alone: list[str] = []
 
     @property
     def interval_s(self) -> float:

@@ -21,7 +21,7 @@ PROGRESS: Final = "progress"
 class Goals(Protocol):
     """The queue of goals."""
 
-    def declare(
+    def add_for_client(
         self, desc: str, priority: int | None, cadence_s: float | None, tenant: str, options: Mapping[str, Any]
     ) -> tuple[str, str]:
         """Add a goal or replace its options. Return its id, and a warning or an empty string."""

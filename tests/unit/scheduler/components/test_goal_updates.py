@@ -29,6 +29,13 @@ class Program:
             self.queue.load(stored)
         return self.queue.get(self.goal)
 
+    def add_as_client(self, **options):
+        _, warning = self.queue.add_for_client("Score", None, None, "default", options)
+        return warning
+
+    def options(self):
+        return self.queue.get(self.goal)["options"]
+
     def update(self, **options):
         self.queue.update(self.goal, **options)
         return self.queue.get(self.goal)
@@ -52,16 +59,52 @@ def test_a_change_lasts_until_the_program_declares_another_value(program, name):
 
 
 def test_a_budget_or_deadline_that_is_added_alone_lasts(program):
-    program.queue.add("Score", budget={"cost": 4})
-    program.queue.add("Score", deadline="2100-01-01T00:00:00Z")
+    program.add_as_client(budget={"cost": 4})
+    program.add_as_client(deadline="2100-01-01T00:00:00Z")
     expected = OPTIONS | {"budget": {"cost": 4, "tokens": 9}, "deadline": "2100-01-01T00:00:00Z"}
     assert program.start()["options"] == expected
-    assert program.start(**OPTIONS)["options"] == expected
+    for _ in range(2):
+        assert program.start(**OPTIONS)["options"] == expected
     assert program.warnings == []
 
 
-def test_a_program_that_declares_only_a_budget_keeps_the_operators_budget():
-    program = Program()
+def test_a_program_resets_the_budget_and_deadline_that_it_has_added_itself(program):
+    extension = {"budget": {"cost": 100}, "deadline": "2020-01-01T00:00:00Z"}
+    program.queue.add("Score", **extension)
+    program.queue.add("Score", **OPTIONS)
+    assert program.options() == OPTIONS
+    program.queue.add("Score", **extension)
+    assert program.start(**OPTIONS)["options"] == OPTIONS
+
+
+def test_a_programs_second_add_replaces_a_budget_that_was_added_alone(program):
+    program.add_as_client(budget={"cost": 100})
+    program.start(**OPTIONS)
+    program.queue.add("Score", **OPTIONS)
+    assert program.options() == OPTIONS
+
+
+def test_a_clients_add_replaces_a_budget_that_was_added_alone_but_not_an_updated_one(program):
+    program.add_as_client(budget={"cost": 100})
+    program.start()
+    program.add_as_client(**OPTIONS)
+    assert program.options() == OPTIONS
+    program.add_as_client(budget={"cost": 100})
+    program.update(budget={"cost": 4})
+    program.add_as_client(**OPTIONS)
+    assert program.options()["budget"]["cost"] == 4
+
+
+def test_add_warns_if_it_removes_the_added_budget_that_has_stopped_a_goal(program):
+    program.start(metric="score")
+    program.add_as_client(budget={"cost": 4})
+    program.queue.mark(program.goal, "expired")
+    assert "removed its budget" in program.add_as_client(metric="score")
+
+
+@pytest.mark.parametrize("declares_late", [False, True])
+def test_a_program_that_declares_only_a_budget_keeps_the_operators_budget(declares_late):
+    program = Program(declares_late)
     program.start(budget={"cost": 9})
     program.update(budget={"cost": 4}, weight=2)
     assert program.start(budget={"cost": 9})["options"] == {"budget": {"cost": 4}, "weight": 2}

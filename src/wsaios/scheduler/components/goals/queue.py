@@ -22,7 +22,7 @@ from wsaios.kernel.goals.goal import (
 )
 from wsaios.kernel.ports.change import Change, Sink
 from wsaios.scheduler.components.goals.options import check_arguments, options_of
-from wsaios.scheduler.components.goals.updates import redeclared, updated, values_of, with_values
+from wsaios.scheduler.components.goals.updates import redeclared, updated, values_of, with_added_alone, with_values
 
 _COMPACT_ABOVE: Final = 64
 
@@ -50,7 +50,10 @@ class GoalQueue:
     """
 
     component: Final = "goals"
-    _warn: Callable[[str], None] | None = None  # the default for a queue that an earlier release has pickled
+    # These two have defaults for a queue that an earlier release has pickled.
+    _warn: Callable[[str], None] | None = None
+    _awaiting_declaration: frozenset[tuple[str, str]] = frozenset()
+    """The (goal, option) pairs that a client added alone before `load`, and the program has not declared since."""
 
     def __init__(
         self,
@@ -89,8 +92,8 @@ class GoalQueue:
         priority. Unless it was abandoned, a goal that is given only a `budget` or a `deadline` keeps its other options,
         the units of its budget that are not named, and its priority unless one is given.
 
-        What `update` has changed, or such a budget or deadline, stays while `add` gives that option the same value as
-        before the change.
+        What `update` has changed stays while `add` gives that option the same value as before the change. A budget or
+        deadline that a client has added alone stays likewise, but only through a scheduler's first `add` of each start.
 
         Args:
             desc: The description of the goal.
@@ -114,15 +117,27 @@ class GoalQueue:
             InvalidInput: the description is empty, the cadence or an option is invalid, or the priority or tenant is
                 not valid for a task.
         """
-        key, warning = self.declare(desc, priority, cadence_s, tenant, options)
+        key, warning = self._add(desc, priority, cadence_s, tenant, options, by_client=False)
         if warning and self._warn is not None:
             self._warn(warning)
         return key
 
-    def declare(
+    def add_for_client(
         self, desc: str, priority: int | None, cadence_s: float | None, tenant: str, options: Mapping[str, Any]
     ) -> tuple[str, str]:
         """Do what `add` does, and return the id with the warning, which may be empty. The service calls this."""
+        return self._add(desc, priority, cadence_s, tenant, options, by_client=True)
+
+    def _add(
+        self,
+        desc: str,
+        priority: int | None,
+        cadence_s: float | None,
+        tenant: str,
+        options: Mapping[str, Any],
+        *,
+        by_client: bool,
+    ) -> tuple[str, str]:
         new_priority = DEFAULT_PRIORITY if priority is None else priority
         check_arguments(desc, new_priority, cadence_s, tenant)
         parsed = options_of(options, self._expressions)
@@ -132,11 +147,11 @@ class GoalQueue:
         existing = self._goals.get(key)
         if only_extends(options):
             self._note_extension(key, priority)
-            self._extend(wanted, priority, is_declaration=not self._loaded)
+            self._extend(wanted, priority, by_client=by_client)
         else:
             self._extensions_on_load.pop(key, None)
-            self._upsert(wanted)
-        if existing is None or existing.done or not self._loaded:
+            self._upsert(wanted, by_client=by_client)
+        if existing is None or (existing.done and not existing.added_alone) or not self._loaded:
             return key, ""
         return key, _removal_warning(existing, self._goals[key])
 
@@ -270,10 +285,13 @@ class GoalQueue:
         self._next_seq = max((goal.seq + 1 for goal in self._goals.values()), default=0)
         self._compact()
         self._loaded = True
+        self._awaiting_declaration = frozenset(
+            (goal.id, name) for goal in self._goals.values() for name in goal.added_alone
+        )
         for goal in pending:
             wanted = msgspec.structs.replace(with_values(goal, goal.declared), declared={})
             if goal.id in self._extensions_on_load:
-                self._extend(wanted, self._extensions_on_load.pop(goal.id), is_declaration=True, emit=True)
+                self._extend(wanted, self._extensions_on_load.pop(goal.id), emit=True)
             else:
                 self._upsert(wanted, emit=True)
             if goal.declared:
@@ -321,29 +339,31 @@ class GoalQueue:
         elif key not in self._goals or self._goals[key].options == GoalOptions():
             self._extensions_on_load[key] = priority
 
-    def _extend(self, wanted: Goal, priority: int | None, *, is_declaration: bool, emit: bool = False) -> None:
+    def _extend(self, wanted: Goal, priority: int | None, *, by_client: bool = False, emit: bool = False) -> None:
         """Add a goal that was given only a budget or a deadline. Unless it is new or abandoned, it keeps the rest.
 
-        Before the start, those values are what the program declares. Later they are an operator's change.
+        From a client, those values are an operator's change. Otherwise they are what the program declares.
         """
         existing = self._goals.get(wanted.id)
         if existing is None or existing.state == "abandoned":
-            self._upsert(wanted, emit=emit)
+            self._upsert(wanted, by_client=by_client, emit=emit)
             return
         given = msgspec.to_builtins(wanted.options)
         kept_priority = existing.priority if priority is None else priority
         kept = msgspec.structs.replace(
             existing, priority=kept_priority, cadence_s=wanted.cadence_s or existing.cadence_s
         )
-        if is_declaration:
+        if not by_client:
             stated = {*given} if priority is None else {*given, "priority"}
             merged = with_values(kept, extended(msgspec.to_builtins(existing.options), given))
             merged = msgspec.structs.replace(merged, cadence_s=wanted.cadence_s, declared={})
             self._upsert(merged, unstated=existing.declared.keys() - stated - {"cadence_s"}, emit=emit)
-        elif (goal := self._opened(updated(kept, given, None))) != existing:
+        elif (goal := self._opened(with_added_alone(kept, given))) != existing:
             self._store(goal)
 
-    def _upsert(self, wanted: Goal, *, unstated: Collection[str] = (), emit: bool = False) -> None:
+    def _upsert(
+        self, wanted: Goal, *, unstated: Collection[str] = (), by_client: bool = False, emit: bool = False
+    ) -> None:
         """Add or reopen a goal, or update an unfinished one. With `emit`, store it even if nothing has changed.
 
         `unstated` names the options for which `wanted` only repeats the current values.
@@ -357,7 +377,10 @@ class GoalQueue:
                 wanted = msgspec.structs.replace(wanted, options=existing.options)
                 unstated = {*unstated, *GoalOptions.__struct_fields__}
             if existing.declared:
-                wanted = redeclared(existing, wanted, unstated)
+                stated = {(existing.id, name) for name in existing.added_alone if name not in unstated}
+                replaced = stated if by_client else stated - self._awaiting_declaration
+                self._awaiting_declaration -= stated
+                wanted = redeclared(existing, wanted, unstated, [name for _, name in replaced])
         goal = self._opened(wanted)
         if emit or goal != existing:
             self._store(goal)

@@ -38,17 +38,30 @@ def updated(goal: Goal, changes: Mapping[str, Any], expressions: Expressions | N
     # A client without the expression language can still change the other options.
     checker = expressions if changes.keys() & {"metric", "feedback"} else None
     changed = with_values(goal, with_changes(before, changes), checker)
-    return replace(changed, declared={name: before.get(name) for name in changes} | goal.declared)
+    declared = {name: before.get(name) for name in changes} | goal.declared
+    return replace(changed, declared=declared, added_alone=[name for name in goal.added_alone if name not in changes])
 
 
-def redeclared(existing: Goal, wanted: Goal, unstated: Collection[str]) -> Goal:
+def with_added_alone(goal: Goal, given: Mapping[str, Any]) -> Goal:
+    """Return the goal with the budget or deadline that a client has added alone."""
+    added_alone = [*goal.added_alone, *(name for name in given if name not in goal.declared)]
+    return replace(updated(goal, given, None), added_alone=added_alone)
+
+
+def redeclared(existing: Goal, wanted: Goal, unstated: Collection[str], replaced: Collection[str]) -> Goal:
     """Return `wanted` with the operator's changes to the options that it declares as before, or leaves `unstated`.
 
-    A change that the new declaration makes invalid is dropped, such as a target after the metric was removed.
+    Changes to the options in `replaced` are dropped. So is a change that the new declaration makes invalid, such as a
+    target after the metric was removed.
     """
     stated = values_of(wanted)
     current = values_of(existing)
-    kept = {name: value for name, value in existing.declared.items() if name in unstated or stated.get(name) == value}
+    kept = {
+        name: value
+        for name, value in existing.declared.items()
+        if name in unstated or (stated.get(name) == value and name not in replaced)
+    }
+    wanted = replace(wanted, added_alone=[name for name in existing.added_alone if name in kept])
     with suppress(InvalidInput):
         return replace(with_values(wanted, {name: current.get(name) for name in kept}), declared=kept)
     for name, value in kept.items():

@@ -48,7 +48,7 @@ class GoalService:
             view["desc"] == desc and view["state"] != "abandoned" for view in await self.views("", tenant)
         ):
             options = extension
-        goal, warning = self._goals().declare(desc, priority, cadence_s, tenant, options)
+        goal, warning = self._goals().add_for_client(desc, priority, cadence_s, tenant, options)
         view = await self._committed(goal)
         if warning:
             view["warning"] = warning
