@@ -295,6 +295,19 @@ def test_commands_without_python_steps_share_a_ledger_with_0_9_0(terminal, tmp_p
     assert terminal.bought == ["row", "hello"]
 
 
+def test_an_approved_run_whose_module_adds_a_models_key_goes_on_beside_a_busy_program(terminal):
+    terminal.environment.pop("ANTHROPIC_API_KEY", None)
+    Path("jobs.py").write_text(JOBS + "os.environ['ANTHROPIC_API_KEY'] = 'added'")
+    first = start_waiting(terminal, "first", QUOTE | APPROVAL)
+    Path("price").write_text("25")
+    show = {"id": "show", "command": ["sh", "-c", 'printf %s "$ANTHROPIC_API_KEY"']} | AFTER_HOLD
+    second = start_holding(terminal, {"id": "hold", "command": ["sh", "-c", SCRIPT]}, show)
+    approve(terminal)
+    assert result_of(first)["quote"] == "20"
+    release()
+    assert result_of(second)["show"]["stdout"] == ""
+
+
 def test_coroutines_keep_their_event_loop_after_the_ledger_was_given_up(terminal):
     count = {"id": "before", "handler": "jobs:count_loops"}
     first = start_waiting(terminal, "first", count, count | APPROVAL | {"id": "after"})
