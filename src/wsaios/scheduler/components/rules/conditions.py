@@ -184,7 +184,7 @@ def _evaluation_over_entities(rule: Rule, context: Mapping[str, Any]) -> _Evalua
     if not evaluation.error or not rule.attributes:
         return evaluation
     relations = context["relations"]
-    reordered = {
+    reordered: dict[str, Any] = {
         etype: sorted(entities, key=_count_attributes, reverse=True) for etype, entities in relations["by_type"].items()
     }
     if reordered == relations["by_type"]:
