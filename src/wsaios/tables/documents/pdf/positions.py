@@ -52,14 +52,14 @@ def with_positions(
             except Exception:  # noqa: BLE001 - whatever the cause, pypdf's text is still of use
                 page = _unchecked(text, _FAILED)
                 blocks = ()
+            if is_current and len(text) >= MIN_TEXT_CHARS:
+                with suppress(Exception):  # as above
+                    page = page._replace(is_in_margins=reader.has_only_margin_text(index))
             if seeks_unseen:
                 with suppress(Exception):  # as above
                     if reader.has_unseen_amount(index, page.text):
                         page = page._replace(has_unseen_amount=True)
                         seeks_unseen = False
-            if is_current and len(text) >= MIN_TEXT_CHARS:
-                with suppress(Exception):  # as above
-                    page = page._replace(is_in_margins=reader.has_only_margin_text(index))
             pages.append(page)
             tables.add_page(page.text, blocks if is_current else ())
     tables.end_table()

@@ -5,7 +5,7 @@ import math
 import re
 import threading
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from typing import Any, Final
 
 import pypdfium2
@@ -39,6 +39,9 @@ class WordReader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._document: Any = None
+        self._open_pages: dict[int, tuple[Any, Any]] = {}
+        """The last page and its characters, by index. They are kept because several checks read each page."""
+        self._page_cleanup = ExitStack()
 
     def words(self, index: int, *, marks_unknown: bool = False) -> list[Span]:
         """Return a page's words in the order in which they are drawn. Raises whatever pdfium raises.
@@ -55,7 +58,10 @@ class WordReader:
         if not AMOUNT.search(text):
             return False
         with self._opened(index) as (page, text_page):
-            return has_unseen_amount(page, text_page, _text_of(text_page))
+            try:
+                return has_unseen_amount(page, text_page, _text_of(text_page))
+            finally:
+                self._close_page()  # the search has changed it
 
     def has_only_margin_text(self, index: int) -> bool:
         """Return whether a page has characters, but none between its margins. Raises whatever pdfium raises."""
@@ -69,6 +75,7 @@ class WordReader:
     def close(self) -> None:
         """Release pdfium's memory."""
         with PDFIUM_LOCK:
+            self._close_page()
             if self._document is not None:
                 self._document.close()
                 self._document = None
@@ -79,8 +86,16 @@ class WordReader:
         with PDFIUM_LOCK:
             if self._document is None:
                 self._document = pypdfium2.PdfDocument(self._data)
-            with closing(self._document[index]) as page, closing(page.get_textpage()) as text_page:
-                yield page, text_page
+            if index not in self._open_pages:
+                self._close_page()
+                page = self._page_cleanup.enter_context(closing(self._document[index]))
+                text_page = self._page_cleanup.enter_context(closing(page.get_textpage()))
+                self._open_pages[index] = (page, text_page)
+            yield self._open_pages[index]
+
+    def _close_page(self) -> None:
+        self._open_pages.clear()
+        self._page_cleanup.close()
 
 
 def _text_of(text_page: Any) -> str:
