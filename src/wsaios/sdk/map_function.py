@@ -14,6 +14,7 @@ from wsaios.batches.map.options import parse
 from wsaios.batches.plan.stored_texts import TextFinder
 from wsaios.batches.plan.supplied import Supplied
 from wsaios.batches.progress.displays import reading_progress
+from wsaios.batches.sharing.parents import is_in_joined_step
 from wsaios.engines.local.slot_release import CALL
 from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import InvalidInput, UnknownTask
@@ -24,7 +25,7 @@ from wsaios.ledger.ownership import Holder
 from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.background import in_background
 from wsaios.sdk.hosts.command_client import CommandClientHost
-from wsaios.sdk.open_host import open_host
+from wsaios.sdk.open_host import open_host, running_scheduler
 from wsaios.sdk.plugin_handlers import plugin_handlers
 from wsaios.sdk.recognition import blocking, pages_on_ledger
 from wsaios.sdk.remote.call_client import call_client
@@ -83,6 +84,8 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
     call = parse("", given)
     run = call.run
     url = ledger_from(Path.cwd(), run.ledger)
+    if not dry_run and not _has_function(given) and _is_between_leaders(url):
+        return _as_subtask(data, given | {"ledger": None})
     with open_host(url, run.grace_s, dry_run=dry_run, calls_model=call.request.calls_model) as host:
         if not isinstance(host, CommandClientHost):
             return _in_this_process(MapJob(data, given), host, can_resume=not is_in_memory(url))
@@ -93,6 +96,16 @@ def map(data: Any, /, *, dry_run: bool = False, **options: Unpack[MapOptions]) -
                     return _as_subtask(data, given)
                 return client.map(data, **given)
     raise owned(url, host.holder, advice)
+
+
+def _is_between_leaders(url: str) -> bool:
+    """Return whether the current code belongs to a joined run's step, whose command has yet to find a new leader."""
+    with suppress(RuntimeError):  # no event loop runs in this thread
+        asyncio.get_running_loop()
+        # To wait here would block the loop that looks for the leader.
+        return False
+    call = CALL.get()
+    return call is not None and not call[1].closed and is_in_joined_step(url) and running_scheduler(url) is None
 
 
 def _is_in_task_of(client: Client) -> bool:
@@ -132,12 +145,15 @@ def _in_this_process(job: MapJob, host: CommandHost, *, can_resume: bool) -> Any
         return job.rows(can_resume=can_resume)
 
 
+def _has_function(options: dict[str, Any]) -> bool:
+    then = options.get("then")
+    stages = (options.get("handler"), *(then if isinstance(then, list | tuple) else [then]))
+    return any(callable(stage) for stage in stages)
+
+
 def _why_unusable(holder: Holder, options: dict[str, Any]) -> str | None:
     """Return why the scheduler that owns the ledger cannot run a blocking call with these options, if it cannot."""
-    then = options.get("then")
-    if any(
-        callable(stage) for stage in (options.get("handler"), *(then if isinstance(then, list | tuple) else [then]))
-    ):
+    if _has_function(options):
         return "a function cannot be sent to it, so use `await scheduler.map(…)` where it runs"
     with suppress(RuntimeError):  # no event loop runs in this thread
         asyncio.get_running_loop()

@@ -12,6 +12,7 @@ from tests.acceptance.reruns.command_lines import batch
 from tests.acceptance.reruns.terminals import answer, two_terminals
 from tests.compatibility.releases import environment_of
 from tests.polling import until
+from wsaios.bootstrap.ledgers import live_owner
 
 pytestmark = pytest.mark.slow
 JOBS = """
@@ -49,6 +50,10 @@ async def query(context: wsaios.Context):
 async def block_and_query(context: wsaios.Context):
     hold()
     return await query(context)
+
+def late_table():
+    hold()
+    return table()
 
 async def count_loops():
     LOOPS.add(asyncio.get_running_loop())
@@ -339,3 +344,54 @@ def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrate
     approve(terminal)
     assert result_of(first)["quote"] == "20"
     assert result_of(second)["quote"] == "25"
+
+
+def take_over_with_another_key(terminal, leader, joined):
+    """Let a new command take the ledger before the `joined` one can. It sends no request of its own."""
+    joined.send(signal.SIGSTOP)
+    stop(leader)
+    terminal.environment["OPENAI_API_KEY"] = "other"
+    third = terminal.start(*define("third", QUOTE | APPROVAL))
+    until(lambda: (owner := live_owner(terminal.url)) and owner.pid == third.process.pid)
+    joined.send(signal.SIGCONT)
+    joined.wait_for("because it differs")
+
+
+@pytest.mark.parametrize("kind", ["batch", "run"])
+def test_a_nested_command_is_not_continued_with_the_key_of_a_new_leader(terminal, leader, kind):
+    call = {"id": "call", "model": "chat", "args": {"prompt": "HOLD"}}
+    nested = batch(terminal, ["HOLD"]) if kind == "batch" else define("inner", call)
+    second = terminal.start(*define("second", {"id": "nested", "command": [*WSAIOS, *nested]}))
+    until(lambda: terminal.bought)
+    take_over_with_another_key(terminal, leader, second)
+    terminal.gate.set()
+    second.end()
+    assert terminal.keys == {"key-left"}
+
+
+def test_a_waiting_command_leaves_a_free_ledger_to_one_that_executes_steps(terminal, leader):
+    second = start_holding(terminal, HOLD)
+    terminal.environment["OPENAI_API_KEY"] = "other"
+    third = terminal.start(*define("third", QUOTE))
+    third.wait_for("because it differs")
+    stop(leader)
+    third.wait_for(f"pid {second.process.pid} ")
+    release()
+    second.end()
+    third.end()
+
+
+def test_map_in_a_step_waits_for_a_leader_with_its_key(terminal, leader):
+    second = start_holding(terminal, QUOTE, {"id": "table", "handler": "jobs:late_table", "max_attempts": 1})
+    take_over_with_another_key(terminal, leader, second)
+    release()
+    [answered], _ = result_of(second)["table"]
+    assert answer("row") in answered.values()
+    assert terminal.keys == {"key-left"}
+
+
+def test_map_in_a_step_may_name_a_function_that_the_leaders_run_lacks(terminal):
+    start_waiting(terminal, "first", {"id": "approval"} | APPROVAL)
+    table = {"id": "table", "handler": "jobs:table", "max_attempts": 1}
+    _, [quoted] = result_of(terminal.start(*define("second", table, QUOTE)))["table"]
+    assert "20" in quoted.values()

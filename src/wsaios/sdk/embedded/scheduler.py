@@ -20,6 +20,7 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.engines.invoke.sent_rows import with_warnings_on_loop
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.inference.serving.cache import ANSWERS
+from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import Limit
@@ -153,7 +154,7 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
             registry.remote,
             Importers(self._prepare_workflow, self._import_handler),
             check_params=registry.check_params,
-            describe=lambda name: describe_for_batch(registry, name, self._wiring.offer_of(name)),
+            describe=self._describe_handler,
             take_offer=registry.take_offer,
         )
         wiring = self._wiring
@@ -425,6 +426,9 @@ class Scheduler(LifecycleMixin, Registration, TriggerDeclarations, Operations, A
 
     def _register_plan(self, plan: WorkflowPlan) -> None:
         register_plan_handlers(self._registry, self._wiring.step_handlers.by_name(), plan)
+
+    def _describe_handler(self, name: str) -> HandlerInfo:
+        return describe_for_batch(self._registry, name, self._wiring.offer_of(name))
 
     def _import_handler(self, name: str) -> None:
         self._registry.require((name,))

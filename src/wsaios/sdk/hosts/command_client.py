@@ -14,7 +14,7 @@ from wsaios.batches.plan.planner import BatchPlan, source_of, with_request_lines
 from wsaios.batches.plan.request import BatchRequest, check_combination
 from wsaios.batches.plan.stored_texts import TextFinder
 from wsaios.batches.plan.supplied import Supplied
-from wsaios.batches.sharing.parents import follow_after_takeovers
+from wsaios.batches.sharing.takeovers import follow_after_takeovers
 from wsaios.definitions.batch_options import declared
 from wsaios.kernel.errors import Forbidden
 from wsaios.kernel.record import Record
@@ -86,9 +86,14 @@ class CommandClientHost(ClientHost, CommandHost):
         """Wait until every row of the batch has finished."""
         follow = partial(self.ask, FollowBatch(batch.id, continues=True))
         following = asyncio.ensure_future(follow_after_takeovers(self.url, follow))
+        waiting = asyncio.ensure_future(super().wait(batch))
         try:
-            await super().wait(batch)
+            await asyncio.wait((waiting, following), return_when=asyncio.FIRST_COMPLETED)
+            if not waiting.done() and (refusal := following.result()) is not None:
+                raise refusal
+            await waiting
         finally:
+            waiting.cancel()
             following.cancel()
 
     async def stop(self) -> None:
