@@ -354,7 +354,7 @@ class Runs:
         """Return when the runs next need a core step if no event arrives, or None."""
         if self._to_load or self.matcher.more():
             return self._table.now_us
-        times = (self._waits.next_us(), self._steps.next_us())
+        times = (self._waits.next_us(), self._steps.next_us(is_stopping=self.matcher.suspended))
         return min((time_us for time_us in times if time_us is not None), default=None)
 
     def settle(self) -> None:

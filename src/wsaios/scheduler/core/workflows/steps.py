@@ -150,11 +150,11 @@ class Steps:
         else:
             self._ready.append((live_run, step_index, None))
 
-    def next_us(self) -> int | None:
-        """Return when `run` next has something to do, or None."""
+    def next_us(self, *, is_stopping: bool = False) -> int | None:
+        """Return when `run` next has something to do, or None. A scheduler that is stopping waits for no pause."""
         if self._ready:
             return self._table.now_us
-        times_us = (self._pacing.until_us, self.quotas.retry_us)
+        times_us = (None if is_stopping else self._pacing.until_us, self.quotas.retry_us)
         return min((time_us for time_us in times_us if time_us is not None), default=None)
 
     def run(self) -> None:
