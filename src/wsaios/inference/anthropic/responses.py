@@ -251,7 +251,9 @@ def _with_iterations(usage: _Usage) -> _Usage:
         return usage
     try:
         iterations = msgspec.convert(usage.iterations, list[_Usage])
-        cache_writes = sum((Counter(iteration.cache_creation) for iteration in iterations), Counter[str]())
+        cache_writes = Counter[str]()
+        for iteration in iterations:
+            cache_writes += Counter(iteration.cache_creation)
         cache_writes |= Counter(usage.cache_creation)
     except (msgspec.ValidationError, TypeError):
         # Malformed counts must not spoil an answer that is paid for.
