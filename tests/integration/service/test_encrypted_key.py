@@ -1,7 +1,6 @@
 """The service asks for the password of an encrypted TLS key once, at its start."""
 
 import ssl
-from types import SimpleNamespace
 
 import httpx
 import pytest
@@ -52,5 +51,6 @@ def test_without_a_password_the_error_says_that_the_key_is_encrypted(tmp_path, m
 
     monkeypatch.setattr("getpass.getpass", no_input)
     issue(tmp_path / "both.pem", b"sesame")
+    server = Server(Scheduler(f"sqlite:///{tmp_path}/work.db"))
     with pytest.raises(InvalidInput, match="the key is encrypted"):
-        HttpListener(SimpleNamespace(app=None), "127.0.0.1", 0, Tls(str(tmp_path / "both.pem")))
+        HttpListener(server, "127.0.0.1", 0, Tls(str(tmp_path / "both.pem")))
