@@ -133,9 +133,10 @@ def test_public_names_that_are_mentioned_exist() -> None:
 
 
 @pytest.mark.parametrize("page", ["designs.md", "designs.zh-CN.md"])
-def test_the_http_figures_beside_the_designs_are_those_of_the_performance_page(page: str) -> None:
-    ours = [line.split("|")[3:] for line in text(f"explanation/{page}").splitlines() if line.startswith("| WSAIOS |")]
-    figures = [figure for cells in ours for figure in re.findall(r"\b\d[\d,.]+", " ".join(cells))]
+def test_the_designs_link_to_our_http_rates_and_repeat_none(page: str) -> None:
+    designs = text(f"explanation/{page}")
     service = text("explanation/performance.md").split("## The service")[1].split("\n## ")[0]
-    assert figures
-    assert [figure for figure in figures if f"| {figure}" not in service] == []
+    rates = re.findall(r"\| (\d+,\d{3})/s", service)
+    assert rates
+    assert "(performance.md#the-service)" in designs
+    assert [rate for rate in rates if rate in designs] == []
