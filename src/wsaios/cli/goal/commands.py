@@ -21,7 +21,7 @@ goal = typer.Typer(name="goal", help="Set goals, and see how the scheduler pursu
 
 
 def _add(given: AddOptions) -> None:
-    """Add a goal, or replace the options of the one with the same description. The leader pursues it."""
+    """Add a goal, or replace the options of the one with the same description. To change only some, use `update`."""
     with open_client(given.ledger, as_json=given.as_json) as client:
         _print(client.goals.get(client.goals.add(given.desc, given.priority, **given.options())), as_json=given.as_json)
 

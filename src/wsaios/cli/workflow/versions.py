@@ -17,8 +17,12 @@ published = typer.Typer()
 """Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a published workflow.")]
-OneArgument = Annotated[str, typer.Argument(metavar="A", help="The first definition: a file, NAME or NAME@NUMBER.")]
-OtherArgument = Annotated[str, typer.Argument(metavar="B", help="The second definition, in the same forms.")]
+OneArgument = Annotated[
+    str, typer.Argument(metavar="FILE|NAME@NUMBER", help="The first definition: a file, NAME or NAME@NUMBER.")
+]
+OtherArgument = Annotated[
+    str, typer.Argument(metavar="FILE|NAME@NUMBER", help="The second definition, in the same forms.")
+]
 
 
 @published.command()
