@@ -16,10 +16,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from benchmarks.comparison.cpu_time import tree_cpu_s
 from benchmarks.comparison.runner import install_peers, run
 from benchmarks.comparison.supervisor import SupervisedProcess
 from benchmarks.comparison.systems import ACROSS, System, systems
+from benchmarks.harness.cpu_time import tree_cpu_s
 from benchmarks.harness.machine import ROOT
 from benchmarks.harness.servers import Servers
 from wsaios import Client

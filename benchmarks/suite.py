@@ -120,6 +120,7 @@ def _once(measure: Measure, options: argparse.Namespace, folder: Path, servers: 
         if measure.postgres:
             store = servers.postgres()
             job.url, job.sync_folder = store.url, str(store.folder)
+            job.server_pid = store.pid
         return run_in_subprocess(job, timeout_s=timeout_s)
 
 

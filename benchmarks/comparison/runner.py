@@ -13,12 +13,12 @@ from typing import Final
 
 import msgspec
 
-from benchmarks.comparison.cpu_time import tree_cpu_s
 from benchmarks.comparison.supervisor import SupervisedProcess
 from benchmarks.comparison.systems import IN_PROCESS, System
+from benchmarks.harness.cpu_time import tree_cpu_s
 from benchmarks.harness.disk import disk, sync_times_ms
 from benchmarks.harness.figures import Sample
-from benchmarks.harness.machine import ROOT, CpuMonitor, busy_s, calibration_ns
+from benchmarks.harness.machine import ROOT, busy_s, calibration_ns
 from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
 from benchmarks.harness.servers import Servers, Store
 
@@ -103,12 +103,8 @@ def _embedded(system: System, folder: Path, store: Store, timeout_s: float) -> O
     url = store.url if system.server else ""
     job = Job("throughput", str(folder), {**system.measure, "n": system.n}, str(folder / "result.json"), url=url)
     job.probe_disk = False
-    monitor, server_s = CpuMonitor(), tree_cpu_s(store.pid) if store.pid else 0.0
+    job.server_pid = store.pid
     sample = run_in_subprocess(job, timeout_s=timeout_s)
-    background = monitor.background_cores()
-    if background is not None and store.pid:
-        background = max(0.0, background - (tree_cpu_s(store.pid) - server_s) / monitor.wall_s())
-    sample.background_cores = background
     return Outcome(sample, "wsaios", system.durability, survives=True)
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, Final, Self
 
-from benchmarks.comparison.cpu_time import tree
+from benchmarks.harness.cpu_time import tree
 
 GRACE_S: Final = float(os.environ.get("BENCH_GRACE_S", "10"))
 _CHILD_SUBREAPER: Final = 36

@@ -12,6 +12,8 @@ from pathlib import Path
 import apsw
 import msgspec
 
+from benchmarks.harness.cpu_time import tree_cpu_s
+
 ROOT = Path(__file__).resolve().parents[2]
 _IDLE = (3, 4)
 _GUEST = 8
@@ -52,23 +54,33 @@ def machine(folder: Path) -> Machine:
 
 
 class CpuMonitor:
-    """Tracks CPU time since its creation, separating this process and its children from all other processes."""
+    """Tracks CPU time since its creation, separating this process and its children from all other processes.
 
-    def __init__(self) -> None:
+    Args:
+        server_pid: A server that is part of what is measured, although this process has not started it, or 0.
+    """
+
+    def __init__(self, server_pid: int = 0) -> None:
+        self._server_pid = server_pid
         self._wall = time.monotonic()
         self._busy = busy_s()
-        self._own = own_cpu_s()
+        self._own = self.used_s()
 
     def wall_s(self) -> float:
         """Return the elapsed time."""
         return time.monotonic() - self._wall
+
+    def used_s(self) -> float:
+        """Return the total CPU time of this process, its exited children and the server."""
+        server_s = tree_cpu_s(self._server_pid) if self._server_pid else 0.0
+        return own_cpu_s() + server_s
 
     def background_cores(self) -> float | None:
         """Return the mean number of cores that other processes used, including steal time, or None if unavailable."""
         now = busy_s()
         if now is None or self._busy is None:
             return None
-        return round(max(0.0, now - self._busy - own_cpu_s() + self._own) / self.wall_s(), 2)
+        return round(max(0.0, now - self._busy - self.used_s() + self._own) / self.wall_s(), 2)
 
 
 def calibration_ns(steps: int = 100_000) -> float:

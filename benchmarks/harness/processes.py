@@ -24,8 +24,8 @@ class Job(msgspec.Struct):
     """The input of a measure: its directory, its parameters (`size`) and, if it repeats itself, the number of runs.
 
     The directory is empty, except that the stages of one measure share it. `url` names a PostgreSQL ledger; if it is
-    empty, the ledger is a SQLite file in `folder`. `sync_folder` is on the disk that the server commits to. `spawned_s`
-    is the monotonic time at which the parent started the process.
+    empty, the ledger is a SQLite file in `folder`. `sync_folder` is on the disk that the server commits to, and
+    `server_pid` is its process. `spawned_s` is the monotonic time at which the parent started the measure's process.
     """
 
     module: str
@@ -36,6 +36,7 @@ class Job(msgspec.Struct):
     probe_disk: bool = True
     url: str = ""
     sync_folder: str = ""
+    server_pid: int = 0
     spawned_s: float = 0.0
 
     def number(self, name: str) -> int:
@@ -108,7 +109,7 @@ def main() -> None:
     folder = Path(job.sync_folder or job.folder)
     times = sync_times_ms(folder) if job.probe_disk else []
     calibration = calibration_ns()
-    monitor = CpuMonitor()
+    monitor = CpuMonitor(job.server_pid)
     values = measure(job)
     sample = Sample(values, None, monitor.background_cores(), wall_s=monitor.wall_s())
     sample.calibration_ns = (calibration + calibration_ns()) / 2

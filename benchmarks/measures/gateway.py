@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from benchmarks.comparison.cpu_time import tree, tree_cpu_s
 from benchmarks.harness.chat_server import ANSWER, chat_server
+from benchmarks.harness.cpu_time import tree, tree_cpu_s
 from benchmarks.harness.figures import MS, Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.machine import ROOT

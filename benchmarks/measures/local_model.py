@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
-from benchmarks.comparison.cpu_time import tree_cpu_s
+from benchmarks.harness.cpu_time import tree_cpu_s
 from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
 from wsaios import Scheduler

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from http.client import HTTPConnection
 from typing import Final
 
-from benchmarks.comparison.cpu_time import tree
+from benchmarks.harness.cpu_time import tree
 from benchmarks.harness.figures import MIB, Values, percentile
 from benchmarks.harness.loops import run
 from benchmarks.harness.machine import memory_bytes

@@ -10,9 +10,9 @@ from typing import Final
 import httpx
 import msgspec
 
-from benchmarks.comparison.cpu_time import process_cpu_s, tree, tree_cpu_s
 from benchmarks.harness.chat_server import chat_server
 from benchmarks.harness.collector import tracing_config
+from benchmarks.harness.cpu_time import process_cpu_s, tree, tree_cpu_s
 from benchmarks.harness.figures import Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job

@@ -17,10 +17,10 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from benchmarks.comparison.cpu_time import tree_cpu_s
 from benchmarks.comparison.runner import PEERS, install_peers
 from benchmarks.comparison.supervisor import SupervisedProcess
 from benchmarks.comparison.systems import CELERY_PREFETCH, CELERY_WORKER
+from benchmarks.harness.cpu_time import tree_cpu_s
 from benchmarks.harness.figures import MS, Values, percentile
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job

@@ -11,7 +11,7 @@ from typing import Any, Final
 import grpc
 import httpx
 
-from benchmarks.comparison.cpu_time import process_cpu_s, tree
+from benchmarks.harness.cpu_time import process_cpu_s, tree
 from benchmarks.harness.figures import Values, percentile
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job

@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from benchmarks.comparison.cpu_time import tree, tree_cpu_s
 from benchmarks.harness.chat_server import TOKEN, chat_server
+from benchmarks.harness.cpu_time import tree, tree_cpu_s
 from benchmarks.harness.figures import Values
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job

@@ -14,8 +14,9 @@ import msgspec
 import pytest
 
 from benchmarks.comparison import rounds, runner, supervisor
-from benchmarks.comparison.cpu_time import tree_cpu_s
 from benchmarks.comparison.systems import ACROSS, System
+from benchmarks.harness.cpu_time import tree_cpu_s
+from benchmarks.harness.machine import CpuMonitor
 from benchmarks.harness.processes import BenchmarkFailed
 from benchmarks.harness.servers import Servers
 from tests.architecture.modules import ROOT
@@ -207,3 +208,11 @@ def test_processor_time_counts_everything_below_a_process() -> None:
         assert tree_cpu_s(process.pid) > 0.25
         assert tree_cpu_s(os.getpid()) >= tree_cpu_s(process.pid)
         process.kill()
+
+
+def test_the_cpu_time_of_a_measured_server_counts_as_the_measures_own():
+    with subprocess.Popen([sys.executable, "-c", BUSY], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
+        server.stdout.readline()
+        without_server_s = CpuMonitor().used_s()
+        assert CpuMonitor(server.pid).used_s() - without_server_s > 0.25
+        server.kill()
