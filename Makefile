@@ -14,6 +14,8 @@ READY := $(VENV)/.ready
 PULL := $(PY) -m wsaios model pull all-MiniLM-L6-v2 >/dev/null
 # .ci/run sets this to --cpu-times.
 CPU_TIMES ?=
+# .ci/run sets this to --one-case on a slow machine.
+SLOW_OPTIONS ?=
 PARALLEL := --numprocesses auto --dist loadfile --no-loadscope-reorder --durations 10 $(CPU_TIMES)
 PYTEST := $(PY) -m pytest tests $(PARALLEL)
 # Tests start many processes. If Python may not write bytecode, each would compile the package again.
@@ -128,7 +130,7 @@ test-downloads: test-slow-setup
 test-slow: test-slow-main test-rabbitmq test-openai-2 test-front-ends ## run the slow tests: crash rounds, real timeouts and server outages
 
 test-slow-main: test-slow-setup test-setup
-	$(PYTEST) -m slow -k "not rabbitmq"
+	$(PYTEST) -m slow -k "not rabbitmq" $(SLOW_OPTIONS)
 
 # RabbitMQ needs a processor of its own. Beside the other slow tests, it takes minutes to start, and stalls.
 test-rabbitmq: test-setup test-slow-setup

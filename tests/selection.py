@@ -62,8 +62,6 @@ def outside_sample(items, *, one_case=False):
             counted[test, None, 0].append(item)
         elif item.get_closest_marker("regression"):
             continue
-        elif one_case:
-            counted[test, None, 1].append(item)
         elif mark := item.get_closest_marker("sampled"):
             counted[test, mark.args[0], 1].append(item)
         elif mark := item.get_closest_marker("covering"):
@@ -76,7 +74,18 @@ def outside_sample(items, *, one_case=False):
         left_out.update(sorted(cases, key=_rank)[n_kept:])
     for (_, strength), cases in covered.items():
         left_out.update(set(cases) - _covering(cases, strength))
+    if one_case:
+        left_out.update(_further_cases(item for item in items if item not in left_out))
     return left_out
+
+
+def _further_cases(items):
+    """Return all cases but one of each test, except those that are marked to run always."""
+    by_test = defaultdict(list)
+    for item in items:
+        if not item.get_closest_marker("regression") and not item.get_closest_marker("every_case"):
+            by_test[item.nodeid.partition("[")[0]].append(item)
+    return [case for cases in by_test.values() for case in sorted(cases, key=_rank)[1:]]
 
 
 def _covering(cases, strength):

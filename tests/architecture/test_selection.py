@@ -59,3 +59,14 @@ def test_a_test_without_marks_is_sampled_only_on_request():
     cases = cases_with()
     assert kept(cases) == cases
     assert len(kept(cases, one_case=True)) == 1
+
+
+def test_the_one_case_of_a_test_is_in_its_usual_sample():
+    cases = cases_with(pytest.mark.covering(1))
+    (case,) = kept(cases, one_case=True)
+    assert case in kept(cases)
+
+
+def test_a_test_can_keep_every_case():
+    cases = cases_with(pytest.mark.every_case)
+    assert kept(cases, one_case=True) == cases
