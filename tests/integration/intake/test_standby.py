@@ -197,7 +197,8 @@ async def test_a_replaced_owner_stands_by_and_takes_over_again_when_that_one_is_
         await ask(postgres, url, "UPDATE owner SET epoch = epoch + 1, session = 'another', host = 'elsewhere'")
         async with asyncio.timeout(20):
             while not scheduler.on_standby:  # noqa: ASYNC110  # seen from outside
-                await asyncio.sleep(0.01)
+                # Look in every turn of the loop: even the earliest change of a standby must last.
+                await asyncio.sleep(0)
         scheduler.state.set("meanwhile", said)
         await taken(scheduler)
         assert [await each for each in results] == [["second", said]] * 2

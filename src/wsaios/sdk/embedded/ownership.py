@@ -61,7 +61,7 @@ class Ownership:
         self._server = server_for(self._url, self._wiring, dispatcher)
 
     async def take(self) -> None:
-        """Acquire the ledger and start running work; may be called again after `lose` or `end`.
+        """Acquire the ledger and start running work; may be called again after `end`.
 
         Raises:
             LedgerOwned: another scheduler owns the ledger.
@@ -103,11 +103,9 @@ class Ownership:
         """Wait until the scheduler loop has stopped by itself, and return the cause."""
         return await self._wiring.loop.over()
 
-    async def lose(self) -> None:
-        """Stop local work after another scheduler took the ledger, and prepare to acquire it again."""
-        # Uncommitted changes to facts are lost, as in a crash.
+    def discard_changes(self) -> None:
+        """Drop the uncommitted changes to facts, as a crash would, after another scheduler took the ledger."""
         self._wiring.changes.clear()
-        await self.end()
 
     def coalesce_changes(self) -> None:
         """Coalesce local changes to facts; a standby commits none, so they would grow without bound."""

@@ -146,10 +146,12 @@ class Standby:
             if not isinstance(ended, Fenced):
                 self._ended.set_result(ended)
                 return
+            # This comes first, because a change that is made on standby must last until the next takeover.
+            self._ownership.discard_changes()
             self.waiting = True
             self._latest_us = None
             try:
-                await _run_to_completion(self._ownership.lose())
+                await _run_to_completion(self._ownership.end())
             except Exception as error:  # noqa: BLE001  # it must be able to take over even if cleanup failed
                 self._log.error("cleanup failed after losing the ledger", reason=f"{type(error).__name__}: {error}")
 
