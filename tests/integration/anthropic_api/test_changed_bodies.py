@@ -64,6 +64,7 @@ def changed(body, generator):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("model", ["chat", "claude"])
+@pytest.mark.timeout(600)
 def test_a_changed_body_is_answered_or_refused(http, provider, claude, monkeypatch, model):
     provider.script = lambda _: chat("Yes.")
     # Its own checks expect a well-formed request.
