@@ -148,3 +148,20 @@ def test_add_warns_of_what_it_removes_from_a_running_goal(program):
     program.queue.add("Score", metric="score")
     (warning,) = program.warnings
     assert "removed its strategies and budget" in warning
+
+
+@pytest.mark.parametrize("options", [{"weight": 4}, {"metric": "score"}])
+def test_add_warns_if_it_removes_the_metric_or_strategies_of_an_expired_goal(program, options):
+    program.queue.mark(program.goal, "expired")
+    assert "strategies and budget" in program.add_as_client(**options)
+
+
+def test_an_expired_goal_is_declared_again_without_its_budget_and_without_a_warning(program):
+    program.queue.mark(program.goal, "expired")
+    without_budget = {name: value for name, value in OPTIONS.items() if name != "budget"}
+    assert program.add_as_client(**without_budget) == ""
+
+
+def test_an_abandoned_goal_gets_other_options_without_a_warning(program):
+    program.queue.finish(program.goal)
+    assert program.add_as_client(weight=4) == ""

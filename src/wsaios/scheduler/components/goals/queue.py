@@ -151,7 +151,7 @@ class GoalQueue:
         else:
             self._extensions_on_load.pop(key, None)
             self._upsert(wanted, by_client=by_client)
-        if existing is None or (existing.done and not existing.added_alone) or not self._loaded:
+        if existing is None or not self._loaded:
             return key, ""
         return key, _removal_warning(existing, self._goals[key])
 
@@ -452,6 +452,10 @@ def _removal_warning(before: Goal, after: Goal) -> str:
     names = ("metric", "strategies", "budget")
     removed = [name for name in names if getattr(before.options, name) and not getattr(after.options, name)]
     if not removed:
+        return ""
+    # A finished goal may be declared anew: an abandoned one with any options, and an expired one without a budget.
+    is_declared_anew = before.state == "abandoned" or (before.state == "expired" and removed == ["budget"])
+    if is_declared_anew and not before.added_alone:
         return ""
     return (
         f"adding the goal {after.desc!r} again has removed its {' and '.join(removed)}; "
