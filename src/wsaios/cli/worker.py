@@ -150,6 +150,16 @@ def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
             if worker.recent_failures
         ]
         print_lines(map(printable, lines))
+        if not workers.items:
+            _warn_if_no_scheduler(ledger)
+
+
+def _warn_if_no_scheduler(ledger: str | None) -> None:
+    from wsaios.bootstrap.ledgers import live_owner
+
+    if live_owner(ledger) is None:
+        hint = "run this in the scheduler's folder, or give its --ledger"
+        print_stderr(f"no scheduler is running on this ledger, so no workers are known; {hint}")
 
 
 @worker.command()
