@@ -18,6 +18,8 @@ from wsaios.scheduler.api.requests import (
 )
 
 PROTOCOL: Final = 3
+STOPPING: Final = "it is stopping"
+"""The reason in the `Closing` of a scheduler that stops. Clients compare it, so it must not change."""
 _encode: Final = msgspec.msgpack.Encoder().encode
 _REQUEST_DECODER: Final = msgspec.msgpack.Decoder(AnyRequest)
 _FIELD_INDEX: Final = re.compile(r"\$\[(\d+)\]")

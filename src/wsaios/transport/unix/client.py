@@ -177,7 +177,11 @@ class SocketClient:
 
     async def flush(self) -> None:
         """Wait until everything that the owner has received is committed; return at once if there is no owner."""
-        if await self.connect() is not None:
+        try:
+            connection = await self.connect()
+        except ConnectionLost:
+            return
+        if connection is not None:
             await self.ask(Flush())
 
     async def close(self) -> None:

@@ -16,6 +16,7 @@ from wsaios.kernel.version import __version__
 from wsaios.scheduler.api.compatibility import check_known, is_compatible, package_version
 from wsaios.scheduler.api.errors import decode_error
 from wsaios.scheduler.api.messages import (
+    STOPPING,
     Closing,
     Done,
     Drop,
@@ -81,7 +82,7 @@ class Connection(asyncio.Protocol):
         """Connect to the owner and complete the handshake.
 
         Raises:
-            OSError: no process is listening.
+            OSError: no process is listening, or the owner has stopped listening before it read the handshake.
             WrongVersion, LedgerUnavailable: the owner refuses the connection or does not respond.
         """
         connection = await sockets.connect(path, cls(ledger, path))
@@ -260,6 +261,8 @@ class Connection(asyncio.Protocol):
         greeting = self._greetings.decode(body)
         if isinstance(greeting, Refused):
             self._welcome.set_exception(decode_error(greeting.fault))
+        elif greeting == Closing(STOPPING):
+            self._welcome.set_exception(ConnectionRefusedError(STOPPING))
         elif isinstance(greeting, Closing):
             self._welcome.set_exception(LedgerUnavailable(self._ledger, f"the scheduler refused: {greeting.reason}"))
         elif not is_compatible(greeting.protocol, greeting.version):

@@ -10,7 +10,7 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible, package_version
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome, WelcomeWithProblem
+from wsaios.scheduler.api.messages import PROTOCOL, STOPPING, Hello, Welcome, WelcomeWithProblem
 from wsaios.scheduler.service.service import Service
 from wsaios.system import files, sockets
 from wsaios.transport.unix.session import ClientSession, SessionHost, SessionLimits
@@ -72,9 +72,7 @@ class SocketServer:
         """Answer the pending requests and close every connection. Call it after the service has stopped."""
         self.stop_accepting()
         self._server = None
-        await asyncio.gather(
-            *(session.shut_down("it is stopping", _CLOSE_TIMEOUT_S) for session in list(self._host.sessions))
-        )
+        await asyncio.gather(*(session.shut_down(STOPPING, _CLOSE_TIMEOUT_S) for session in list(self._host.sessions)))
 
     def _admit(self, hello: Hello) -> Welcome:
         if not is_compatible(hello.protocol, hello.version):
