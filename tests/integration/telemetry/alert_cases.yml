@@ -60,8 +60,13 @@ tests:
       - { series: 'wsaios_leader{job="w"}', values: 1x40 }
       - { series: 'wsaios_model_up{job="w", model="down"}', values: 0x40 }
       - { series: 'wsaios_model_up{job="w", model="up"}', values: 1x40 }
+      - { series: 'wsaios_model_up{job="w", model="partly"}', values: 1x40 }
+      - { series: 'wsaios_model_endpoints_down{job="w", model="down"}', values: 3x40 }
+      - { series: 'wsaios_model_endpoints_down{job="w", model="up"}', values: 0x40 }
+      - { series: 'wsaios_model_endpoints_down{job="w", model="partly"}', values: 1x40 }
     promql_expr_test:
       - expr: count by (alertname, model) (ALERTS{alertstate="firing"})
         eval_time: 9m
         exp_samples:
           - { labels: '{alertname="WsaiosModelDown", model="down"}', value: 1 }
+          - { labels: '{alertname="WsaiosModelEndpointDown", model="partly"}', value: 1 }
