@@ -6,10 +6,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from wsaios.batches.trial.figures import ConfusionTable, cells_of, surest_rows, wilson_interval, with_label_figures
+from wsaios.batches.trial.figures import ConfusionTable, cells_of, surest_rows, with_label_figures
 from wsaios.batches.trial.grading import Grader
 from wsaios.definitions.template import decoded
 from wsaios.kernel.trial_views import Accuracy, ItemFigures, ModelRows
+from wsaios.kernel.wilson import wilson_interval
 
 
 class _Outcomes:

@@ -7,11 +7,11 @@ import pytest
 from sklearn import metrics
 from sklearn.preprocessing import MultiLabelBinarizer
 
-from wsaios.batches.trial.figures import wilson_interval
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.report import trial_lines
 from wsaios.batches.trial.scores import Score
 from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.wilson import wilson_interval
 
 LABELS = ["common", "rare", "never given", "never expected"]
 

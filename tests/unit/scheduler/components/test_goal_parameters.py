@@ -33,6 +33,18 @@ def test_the_interval_is_that_of_students_t(count, quantile):
     assert row.interval[1] == pytest.approx(quantile / (count - 1) ** 0.5, rel=0.002)
 
 
+@pytest.mark.parametrize("dimension", [[0.0, 4.0], {"low": 0.0, "high": 4.0}])
+def test_scores_of_zero_or_one_get_wilsons_interval(dimension):
+    never, *_, once = means(dimension, [(0.0, 0)] * 20 + [(4.0, 0)] * 19 + [(4.0, 1)])
+    assert never.interval == pytest.approx((0, 0.1611), abs=1e-4)
+    assert once.interval == pytest.approx((0.0089, 0.2361), abs=1e-4)
+
+
+def test_a_count_that_is_zero_or_one_for_only_one_value_is_no_share():
+    _, low = means(["a", "b"], [("a", 0), ("a", 1), ("b", 7)])
+    assert low.interval == pytest.approx((-5.853, 6.853))
+
+
 @pytest.mark.parametrize(
     "dimension, values, expected",
     [
