@@ -220,22 +220,18 @@ class Changes:
         self._sent.clear()
         self._drafted = []
 
-    def coalesce(self) -> None:
-        """Keep only the last change of each fact, to bound memory while nothing is being committed."""
+    def coalesce(self) -> list[tuple[Change, int]]:
+        """Keep only the last change of each fact, to bound memory on standby. Return those with their times."""
         count = len(self._fresh)
         last = {(pending[0].component, pending[0].key): pending for pending in self._fresh[:count]}
         # Replace only this slice: other threads may have appended changes in the meantime.
         self._fresh[:count] = last.values()
+        return list(last.values())
 
-    def drop_superseded(self, changed_us: Mapping[tuple[str, str], int]) -> None:
-        """Drop the changes to facts that another process has changed more recently.
-
-        `changed_us` has the times of those changes, by (component, key).
-        """
-        for pending in list(self._fresh):
-            change, pending_us = pending
-            if changed_us.get((change.component, change.key), pending_us) > pending_us:
-                self._fresh.remove(pending)
+    def revise(self, revised: Callable[[Change, int], Change | None]) -> None:
+        """Replace the last change of each fact by what `revised` returns for it and its time. None drops it."""
+        pending = [(revised(change, made_us), made_us) for change, made_us in self.coalesce()]
+        self._fresh[: len(pending)] = [(change, made_us) for change, made_us in pending if change is not None]
 
     def overlay(self, facts: Mapping[str, dict[str, object]]) -> None:
         """Apply the pending changes to facts loaded from the ledger, and requeue them for the next commit."""

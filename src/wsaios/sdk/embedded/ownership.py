@@ -113,7 +113,7 @@ class Ownership:
 
     def follow(self, facts: Sequence[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
         """Load the facts of the current owner. If a fact was changed both here and there, the later change wins."""
-        self._wiring.changes.drop_superseded(changed_us)
+        self._wiring.standby_changes.follow(facts, changed_us)
         self._wiring.load(facts)
         if self._wiring.remote is not None:
             self._wiring.remote.follow(facts)
