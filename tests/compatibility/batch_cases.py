@@ -99,6 +99,8 @@ def workbook(*sheets):
 CSV = "id,text,n\na,Grüße,1\nb,two,2.5\n"
 LABELS = {"Grüße": "a greeting", "two words": "", "-1": "anything else"}
 MANY = [{"text": f"row {n}", "right": "" if n % 3 else "Grüße"} for n in range(20)]
+PARAGRAPHS = [f"Grüße, part {n}. " + "One more sentence follows. " * n for n in range(1, 7)]
+LONG = [{"text": "\n\n".join(PARAGRAPHS)}, {"text": "short"}, {"text": "长" * 250}]
 BODY = {"model": "big", "temperature": 0, "messages": [{"role": "user", "content": "Grüße"}], "max_tokens": 5}
 FILES = {
     "wsaios.toml": CONFIG.encode(),
@@ -107,6 +109,7 @@ FILES = {
     "schema.json": json.dumps(SCHEMA).encode(),
     "labels.txt": "Grüße: a greeting\ntwo words\n-1: anything else\n".encode(),
     "many.jsonl": lines(MANY),
+    "long.jsonl": lines(LONG),
     "dot.png": base64.b64decode(PNG),
     "photos.zip": archive({"dot.png": base64.b64decode(PNG)}),
     "rows.jsonl": lines(ROWS),
@@ -195,6 +198,10 @@ COMMANDS = {
     "fields, checked": f"rows.jsonl {ASK} {EXTRACT} --verbatim vendor --id id --expect-file right.csv",
     "examples": f"rows.jsonl {ASK} {EXAMPLES}",
     "examples, embeddings": f"rows.jsonl --model vectors --prompt '{{text}}' {EXAMPLES}",
+    "split": f"long.jsonl {ASK} --split 120",
+    "split, labels": f"long.jsonl {ASK} --split 120 --labels-file labels.txt --multi-label",
+    "split, fields": f"long.jsonl {ASK} --split 120 {EXTRACT}",
+    "split, embeddings": "long.jsonl --model vectors --prompt '{text}' --split 120",
 }
 """The arguments of ``wsaios batch run``."""
 
@@ -212,6 +219,7 @@ REQUESTS = {
         *("messages column", "declared model", "embeddings", "own model", "openai file"),
         *("labels", "labels, file", "labels, system", "sample", "sample, expect"),
         *("several labels", "documents", "documents, scans", "fields", "examples"),
+        *("split", "split, labels", "split, fields", "split, embeddings"),
     )
 }
 """The commands whose requests are recorded too."""
@@ -248,6 +256,7 @@ CALLS = {
     "fields": (ROWS, SAY | {"fields": FIELDS}),
     "nearest labels": (ROWS, SAY | {"model": "vectors", "labels": LABELS}),
     "examples": (ROWS, SAY | {"examples": "examples.csv", "examples_column": "topic"}),
+    "split": (LONG, SAY | {"split": 120}),
 }
 """The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
 

@@ -18,6 +18,7 @@ COMMITS = {
     "0.7.0": "ebdf55f3",
     "0.8.0": "3cda8f8b",
     "0.9.0": "ed539c30",
+    "0.10.0": "bf6c8712",
 }
 PREVIOUS = list(COMMITS)[-1]
 
