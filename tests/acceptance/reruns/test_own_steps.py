@@ -10,7 +10,7 @@ import pytest
 
 from tests.acceptance.reruns.command_lines import batch
 from tests.acceptance.reruns.terminals import answer, two_terminals
-from tests.compatibility.releases import environment_of
+from tests.compatibility.releases import PREVIOUS, environment_of
 from tests.polling import until
 from wsaios.bootstrap.ledgers import live_owner
 
@@ -341,6 +341,21 @@ def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrate
     Path("price").write_text("25")
     second = terminal.start(*define("second", QUOTE))
     second.wait_for("because it differs in its release; to upgrade that command")
+    approve(terminal)
+    assert result_of(first)["quote"] == "20"
+    assert result_of(second)["quote"] == "25"
+
+
+@pytest.mark.regression
+def test_a_command_that_cannot_join_the_previous_release_does_not_migrate_its_ledger(terminal, tmp_path):
+    earlier = copy(terminal)
+    earlier.environment = terminal.environment | environment_of(PREVIOUS, tmp_path / "release")
+    first = start_waiting(earlier, "first", QUOTE | APPROVAL)
+    Path("price").write_text("25")
+    assert result_of(terminal.start(*define("joined", QUOTE))) == {"quote": "25"}
+    terminal.environment["OPENAI_API_KEY"] = "other"
+    second = terminal.start(*define("second", QUOTE))
+    second.wait_for("to upgrade that command")
     approve(terminal)
     assert result_of(first)["quote"] == "20"
     assert result_of(second)["quote"] == "25"
