@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 
+import numpy as np
 import pytest
 
 from tests.integration.goals.goal_command import command
@@ -82,7 +83,7 @@ async def test_a_refused_report_changes_nothing(ledger):
                 scheduler.goals.feedback(unknown, rank=1)
         with pytest.raises(errors.InvalidInput, match="does not read 'rnak'; it reads rank"):
             scheduler.goals.feedback(task_id, rank=1, rnak=1)
-        for value in (math.nan, math.inf, 10**400, "3", None, True):
+        for value in (math.nan, math.inf, 10**400, "3", None, [True]):
             with pytest.raises(errors.InvalidInput, match="rank must be a finite number"):
                 scheduler.goals.feedback(task_id, rank=value)
         await scheduler.flush()
@@ -185,3 +186,41 @@ async def test_a_table_is_recorded_except_for_the_rows_that_are_named(ledger, tm
         assert await scores(client, goal) == [2.5, None, None, 0]
     table.write_text(f"task_id,position\n{ids[0]},1\n")
     assert "no column that a goal's metric reads: rank" in await command(ledger, "feedback", str(table), code=2)
+
+
+async def test_true_and_false_count_as_one_and_zero(ledger):
+    async with site(ledger) as scheduler, AsyncClient(ledger) as client:
+        goal, ids = await pages(scheduler, 4)
+        for task_id, value in zip(ids, (True, False, np.True_, np.False_), strict=True):
+            await client.goals.feedback(task_id, rank=value)
+        assert await scores(client, goal) == [1, 0, 1, 0]
+
+
+@pytest.mark.parametrize(
+    "cells",
+    [
+        {"TRUE": 1, " false": 0, "3.2%": 0.032, "-5 %": -0.05, "1,250%": 12.5},
+        {"3,125%": 0.03125, "%": None, "5%%": None, "nan%": None, "1e9999999%": None},
+    ],
+)
+async def test_a_table_may_have_truth_values_and_percentages(ledger, tmp_path, cells):
+    async with site(ledger) as scheduler:
+        goal, ids = await pages(scheduler, len(cells))
+        table = tmp_path / "ranks.csv"
+        table.write_text("\n".join(["task_id;rank", *map(";".join, zip(ids, cells, strict=True))]))
+        await command(ledger, "feedback", str(table), code=int(None in cells.values()))
+        assert await scores(scheduler, goal) == list(cells.values())
+
+
+async def test_a_table_with_two_values_for_a_cycle_says_which_was_kept(url, tmp_path):
+    async with site(url) as scheduler:
+        options = {"strategies": [{"actions": ["publish", "publish"]}], "budget": {"cost": 4}, **FAST}
+        goal = scheduler.goals.add("Rank", metric="feedback.rank", feedback=True, **options)
+        await in_state(scheduler, goal, "expired")
+        (other, _), (first, second) = (cycle.tasks for cycle in await scheduler.goal_cycles(goal))
+        table = tmp_path / "ranks.csv"
+        table.write_text(f"task_id,rank\n{first},3\n{second},9\n{first},n/a\n{other},1\n{other},1.0\n")
+        output = await command(url, "feedback", str(table), code=1)
+        assert await scores(scheduler, goal) == [9, 1]
+    assert output.count("different values of rank") == 1
+    assert "kept 9 from line 3, instead of 3 from line 2" in output

@@ -73,6 +73,8 @@ def test_only_its_tenant_sends_feedback_for_a_goal(served):
     assert ok(http.get(path))["awaiting_feedback"] == 1
     assert http.post("/goals/feedback", json=report).status_code == 204
     assert [setting["score"] for setting in ok(http.get(f"{path}/settings"))["settings"]] == [3]
+    assert http.post("/goals/feedback", json=report | {"values": {"rank": True}}).status_code == 204
+    assert ok(http.get(path))["value"] == 1
     # Without the option, this metric would be a key of the state.
     problem(http.patch(path, json={"feedback": False}), 403)
 

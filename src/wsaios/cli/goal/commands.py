@@ -40,7 +40,8 @@ def _feedback(given: FeedbackOptions) -> None:
     from wsaios.tables.options import TableOptions
 
     with open_client(given.ledger, as_json=given.as_json) as client:
-        summary = send_table(client, given.file, msgspec.convert(given, TableOptions, from_attributes=True))
+        options = msgspec.convert(given, TableOptions, from_attributes=True)
+        summary = send_table(client, given.ledger, given.file, options)
     if given.as_json:
         print_json(summary)
     else:
