@@ -1,11 +1,12 @@
 // The list of batches.
 import { h } from "../lib/dom.js";
-import { moment, number, shortened, text } from "../lib/format.js";
+import { moment, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { hasRole } from "../lib/roles.js";
 import { unsuccessful } from "../lib/samples.js";
 import { badge, bar, empty, heading, link } from "../lib/widgets.js";
+import { doneText, hasParts } from "./batch/parts.js";
 
 export function stateOf(batch) {
   if (batch.state === "staging") return "uploading";
@@ -30,7 +31,7 @@ export const batchColumns = () => [
   [t("Handler"), (batch) => batch.handler],
   [t("Prompt"), (batch) => shortened(batch.prompt_start ?? "", 48)],
   [t("Progress"), (batch) => bar(batch.ended, batch.rows), "wide"],
-  [t("Rows"), (batch) => `${number(batch.done)} / ${number(batch.rows)}`, "number"],
+  [t("Rows"), (batch) => (hasParts(batch) ? t("{0} parts", doneText(batch)) : doneText(batch)), "number"],
   [t("Submitted"), (batch) => moment(batch.created_at)],
 ];
 

@@ -8,6 +8,7 @@ import { hasRole } from "../../lib/roles.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
 import { raiseCapsForm } from "./caps.js";
+import { countLabel, rowTitle } from "./parts.js";
 
 export const GROUPED_ERRORS = 500;
 
@@ -178,7 +179,8 @@ const providerStates = () =>
     ].flatMap(([states, ...shown]) => states.map((state) => [state, shown])),
   );
 
-export function providerCard({ provider_batches: batches, definition }) {
+export function providerCard(batch) {
+  const { provider_batches: batches, definition } = batch;
   if (!definition.provider_batch && !batches.length) return null;
   const state = (each) => {
     const [label, colour] = providerStates().get(each.state) ?? [t(each.state), each.state];
@@ -192,7 +194,7 @@ export function providerCard({ provider_batches: batches, definition }) {
         ["ID", (each) => each.id || "–", "id"],
         [t("State"), state],
         [t("Progress"), (each) => bar({ running: each.done }, each.rows), "wide"],
-        [t("Rows"), (each) => `${number(each.done)} / ${number(each.rows)}`, "number"],
+        [countLabel(batch), (each) => `${number(each.done)} / ${number(each.rows)}`, "number"],
       ],
       note(t("No rows have been sent to the provider's batch API.")),
     ),
@@ -218,13 +220,13 @@ function causes(tasks) {
   return [...groups.values()].sort((a, b) => b.count - a.count);
 }
 
-export const errorsCard = (tasks, total) =>
+export const errorsCard = (batch, tasks, total) =>
   card(
     t("Errors by cause"),
     table(causes(tasks).slice(0, 20), [
-      [t("Rows"), (group) => number(group.count), "number"],
+      [countLabel(batch), (group) => number(group.count), "number"],
       [t("Error"), (group) => serverText(group.message, { format: shortened }), "text"],
-      [t("Example"), ({ example }) => link("tasks", example.id, t("Row {0}", number(example.row)))],
+      [t("Example"), ({ example }) => link("tasks", example.id, rowTitle(batch, number(example.row)))],
     ]),
     tasks.length === GROUPED_ERRORS &&
       note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))),

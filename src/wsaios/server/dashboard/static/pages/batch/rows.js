@@ -7,6 +7,7 @@ import { t } from "../../lib/language.js";
 import { failureText } from "../../lib/messages.js";
 import { contentText, conversation, messagesOf } from "../../lib/prompts.js";
 import { badge, busy, facts, link, note } from "../../lib/widgets.js";
+import { hasParts, PART_ID, rowTitle, SPLIT } from "./parts.js";
 
 const INPUT_COLUMNS = 4;
 // The columns of inputs and of fields that fit a laptop's window together.
@@ -49,7 +50,8 @@ const isListOfTexts = (value) => Array.isArray(value) && value.every((item) => t
 const listText = (value) => (isListOfTexts(value) ? value.join("; ") || t("(none)") : value);
 // The rows of a sample keep the numbers that they have in the file.
 const rowNumber = (batch, row) =>
-  number((Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1]) || row.row);
+  number((!hasParts(batch) && Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1]) || row.row);
+const inputLabel = (name) => (name === PART_ID ? t("Part ID") : name);
 const isModel = (batch) => batch.handler.startsWith("model/");
 const marks = (row) => [
   badge(row.state),
@@ -84,6 +86,7 @@ function inputNames(batch, rows) {
   const names = new Set(
     [batch.meta.id_column ?? [], rows.map((row) => Object.keys(row.input ?? {}))].flat(2).map(String),
   );
+  if (hasParts(batch)) names.delete(SPLIT);
   return [...names].sort((a, b) => rank(a) - rank(b));
 }
 
@@ -94,11 +97,11 @@ async function showRow(batch, row) {
   const block = (value) => h("pre", {}, shortened(text(value, 2), 100_000));
   const dialog = h(
     "dialog",
-    { class: "row", "aria-label": t("Row {0}", rowNumber(batch, row)), onclose: () => dialog.remove() },
+    { class: "row", "aria-label": rowTitle(batch, rowNumber(batch, row)), onclose: () => dialog.remove() },
     h(
       "header",
       {},
-      h("h2", {}, t("Row {0}", rowNumber(batch, row))),
+      h("h2", {}, rowTitle(batch, rowNumber(batch, row))),
       marks(row),
       h(
         "div",
@@ -174,8 +177,8 @@ export function rowTable(batch, { items: rows, fields }) {
           h(
             "tr",
             {},
-            column(t("Row"), "number"),
-            inputs.map((name) => column(name)),
+            column(hasParts(batch) ? t("Part") : t("Row"), "number"),
+            inputs.map((name) => column(inputLabel(name))),
             (fields.length ? fields : [t("Answer")]).map((name, index) =>
               column(name, index ? "field-name" : "field-name answer"),
             ),
@@ -192,7 +195,9 @@ export function rowTable(batch, { items: rows, fields }) {
               "tr",
               {},
               h("td", { class: "number fit" }, link("tasks", row.id, rowNumber(batch, row))),
-              inputs.map((name) => h("td", { class: "value input", "data-label": name }, clamped(input(row, name)))),
+              inputs.map((name) =>
+                h("td", { class: "value input", "data-label": inputLabel(name) }, clamped(input(row, name))),
+              ),
               answerCells(batch, row, fields),
               batch.cascade && h("td", { class: "fit" }, row.model),
               h("td", { class: "fit" }, marks(row)),
