@@ -59,7 +59,7 @@ class Package:
         data = self._archive.read(path)
         self._nodes += _count_nodes(data)
         if self._nodes > MAX_NODES:
-            raise InputError(self._name, "", "the document has too many tags and attributes to read; split it")
+            raise InputError(self._name, "", "the document has too many tags and attributes to read; divide the file")
         return etree.fromstring(data, etree.XMLParser(remove_blank_text=True, resolve_entities=False))
 
 
