@@ -217,6 +217,8 @@ UNREADABLE_PROMPT: Final = "unreadable"
 PARTIAL_TEXT: Final = "partial"
 RECOGNISED_TEXT: Final = "ocr"
 WARNING_SEPARATOR: Final = ", "
+ANSWER_CUT_OFF: Final = "the token limit cut the answer off before it was"
+"""The start of the error of an answer that is unusable because it is incomplete."""
 
 
 def with_ocr_warning(other: str) -> str:

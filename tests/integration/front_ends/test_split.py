@@ -3,8 +3,10 @@
 import json
 import re
 import secrets
+import shlex
 from pathlib import Path
 
+import openpyxl
 import pytest
 
 import wsaios
@@ -139,6 +141,102 @@ def test_each_of_several_labels_is_kept_once(provider):
     assert [row["result"] for row in ask(labels=["x", "y"], multi_label=True, limit=1)] == [["x", "y"]]
 
 
+def test_joined_labels_have_the_order_in_which_they_were_given(command, provider):
+    provider.script = lambda request: chat(json.dumps({"labels": ["y" if "Line 29" in prompt_of(request) else "x"]}))
+    summary = command(*RUN, "--labels", "y,x", "--multi-label", "--limit", "1", "--json")
+    command("batch", "export", summary["id"], "--out", "export.csv")
+    assert read("out.csv", "result") == read("export.csv", "result") == [("y; x",)]
+    assert summary["repeats"] == 0
+
+
+def test_the_parts_of_a_failed_row_are_exported_without_a_call(command, provider):
+    write_rows(TEXTS, part="own")
+    provider.script = lambda request: error(400, "filtered") if "Line 29" in prompt_of(request) else None
+    batch = re.search(r"export (batch_\w+) --parts", command(*RUN, status=1))[1]
+    provider.reset()
+    said = command("batch", "export", batch, "--parts", "--keep-columns", "--readable", "--out", "parts.csv")
+    assert f"{len(PARTS)} parts" in said
+    assert read("parts.csv", "key", "part", "input_part", "text", "result") == [
+        (key, str(number), "own", part, "" if "Line 29" in part else part.upper())
+        for key, text in TEXTS.items()
+        for number, part in enumerate(cut(text, 200), 1)
+    ]
+    assert sum("filtered" in message for (message,) in read("parts.csv", "error")) == 1
+    assert not provider.requests
+    assert re.search(rf"rows:? +3\nparts:? +{len(PARTS)}\nparts succeeded", command("batch", "status", batch))
+
+
+def test_exported_parts_are_no_formulas(command):
+    write_rows({"=A1": "=1+1\n" * 60})
+    batch = command(*RUN, "--json")["id"]
+    for name in ("parts.xlsx", "parts.csv"):
+        command("batch", "export", batch, "--parts", "--keep-columns", "--out", name)
+    cells = [cell for row in openpyxl.load_workbook("parts.xlsx").active for cell in row]
+    assert {cell.data_type for cell in cells if "=" in str(cell.value)} == {"s"}
+    assert {cell[:2] for row in read("parts.csv", "input_id", "text", "result") for cell in row} == {"'="}
+
+
+def test_a_batch_without_parts_cannot_be_exported_as_parts(command):
+    batch = command("batch", "run", "in.jsonl", *ASK, "--out", "out.csv", "--json")["id"]
+    assert "run with --split" in command("batch", "export", batch, "--parts", "--out", "parts.csv", status=2)
+
+
+def test_quiet_runs_report_repeats_and_conflicts(command, provider, capfd):
+    provider.script = lambda request: chat(json.dumps({"names": ["Ann"], "start": prompt_of(request)[:9]}))
+    rows = ask([{"text": TEXTS["a"]}], fields=["names list", "start"], quiet=True, ledger="other.db")
+    of_map = capfd.readouterr().err
+    of_command = command(*RUN, "--field", "names list", "--field", "start", "--limit", "1", "--quiet")
+    for said in (of_map, of_command):
+        assert re.search(r"conflicts: 1 row.*\nrepeats: in 1 row.*uniqueItems.*\n.*--parts", said)
+    command(*shlex.split(re.search(r"batch export .*", of_map)[0].replace("FILE", "parts.csv")))
+    assert read("parts.csv", "row", "start") == [("1", part[:9]) for part in cut(TEXTS["a"], 200)]
+    assert rows[0]["names"] == ["Ann"] * len(cut(TEXTS["a"], 200))
+
+
+def test_split_at_makes_another_batch_and_warns_if_it_is_in_no_text(provider, capsys):
+    rows = [{"text": "".join(f"Room {number}?\nIt is free.\n\n" for number in range(40))}]
+    ask(rows, split_at="nn", quiet=True)
+    assert "no long text contains" in capsys.readouterr().err
+    provider.reset()
+    ask(rows, split_at="\n\n", quiet=True)
+    assert {prompt[-2:] for prompt in provider.prompts} == {"\n\n"}
+    assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "name, content, status",
+    [
+        ("talk.txt", report("talk"), 0),
+        ("film.srt", "1\n00:00:01,000 --> 00:00:02,000\nHello, you.\n\n", 2),
+        ("code.py", '"""A module."""\nprint(1, 2)\n', 2),
+        ("talk.log", "[10:00] Hello\n[10:01] Bye\n", 2),
+    ],
+)
+def test_a_single_text_file_gets_the_advice_to_read_it_as_a_document(command, name, content, status):
+    write({name: content})
+    words = ("batch", "run", name, *ASK, "--split", "200", "--dry-run")
+    assert "--format documents" in command(*words, status=status)
+    assert "1 row in" in command(*words, "--format", "documents")
+    assert "--format documents" not in command(*words, "--format", "text")
+
+
+def test_items_that_repeat_a_long_list_or_text_are_warned_of(command, provider):
+    provider.script = lambda request: chat(json.dumps({"lines": prompt_of(request).splitlines()}))
+    write_rows({"a": report("north", 260)})
+    said = command(*RUN, "--split", "4000", "--field", "lines list", "--explode", "lines")
+    assert "add --fields-only\n" in said
+    export = ("batch", "export", re.search(r"batch_\w+", said)[0], "--explode", "lines", "--out")
+    assert "--fields-only and write .csv" in command(*export, "a.jsonl")
+    assert "drop --keep-columns" in command(*export, "b.csv", "--fields-only", "--keep-columns")
+    assert "warning" not in command(*export, "c.csv", "--fields-only")
+
+
+def test_a_list_that_was_cut_off_gets_the_advice_to_split(provider, capsys):
+    provider.script = lambda _: chat('{"names": ["Ann", "B', "length")
+    ask(split=None, fields=["names list"], limit=1)
+    assert "you can also send long texts in parts with split=…" in capsys.readouterr().err
+
+
 def test_a_part_that_was_cut_off_marks_its_row(provider):
     provider.script = lambda request: chat("half", "length") if "Line 29" in prompt_of(request) else None
     assert [row["truncated"] for row in ask()] == [True, False, False]
@@ -202,6 +300,8 @@ def test_a_stopped_batch_keeps_its_parts_when_the_reader_changes(provider, monke
         {"params": {"tools": [{"type": "function", "function": {"name": "f"}}]}},
         {"params": {"response_format": {"type": "json_object"}}},
         {"split": 4},
+        {"split": None, "split_at": "x"},
+        {"split_at": ""},
         {"prompt": "{text} {other}"},
     ],
 )

@@ -140,6 +140,9 @@ def _findings_for(error: Any, document: Any, findings: Findings) -> list[Finding
 
 def _unknown(path: Path, name: str, known: list[str], findings: Findings) -> Finding:
     message = f"unknown field {name!r}"
+    if name in {"split", "split_at"} and "model" in known:
+        message += "; a step cannot send a text in parts, but `wsaios batch run --split CHARS` can"
+        return Finding((*path, name), "unknown-field", message, name, at_key=True)
     equivalent = _FOREIGN_FIELDS.get(name, "")
     suggestion = equivalent if equivalent in known else findings.suggest(name, known)
     return Finding((*path, name), "unknown-field", message, name, suggestion, at_key=True)

@@ -20,6 +20,7 @@ from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
 from wsaios.kernel.answer_index import Origin
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.views import ANSWER_CUT_OFF
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)
@@ -105,7 +106,7 @@ async def _checked(
             # Another answer would meet the same limit.
             wanted = "valid JSON" if labels is None else "a label"
             remedy = f"raise max_tokens{reasoning_hint(answer)}"
-            return SchemaMismatch(f"the token limit cut the answer off before it was {wanted}; {remedy}")
+            return SchemaMismatch(f"{ANSWER_CUT_OFF} {wanted}; {remedy}")
         if not may_correct:
             tries = f" after {asked} tries" if asked > 1 else ""
             reason = (

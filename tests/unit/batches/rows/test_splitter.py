@@ -1,11 +1,12 @@
 """Where a long text is cut, and that the ledger's parts give it back."""
 
 import random
+from itertools import accumulate
 
 import msgspec
 import pytest
 
-from wsaios.batches.results.joined_parts import joined_pages, merge_values
+from wsaios.batches.results.joined_parts import JoinFindings, joined_pages, merge_values
 from wsaios.batches.rows.reader import RowSelection
 from wsaios.batches.rows.splitter import Splitter, cut
 from wsaios.batches.rows.stored_parts import StoredSplit
@@ -21,15 +22,37 @@ def random_text(rng):
     return "".join(rng.choices(rng.sample(PIECES, rng.randint(1, 6)), k=rng.randint(0, 120)))
 
 
-def test_the_parts_are_the_text_and_none_is_too_long():
+@pytest.mark.parametrize("split_at", [None, r"\n\n", "\n", ". ", "。", r"\nword", "(absent"])
+def test_the_parts_are_the_text_and_none_is_too_long(split_at):
     rng = random.Random(1)
     for _ in range(200):
         text = random_text(rng)
         size = rng.randint(100, 400)
-        parts = cut(text, size)
+        parts = cut(text, size, split_at)
         assert "".join(parts) == text
         assert max(map(len, parts)) <= size
-        assert all(len(part) > size // 2 for part in parts[:-1])
+        if split_at in {None, "(absent"}:
+            assert all(len(part) > size // 2 for part in parts[:-1])
+            assert parts == cut(text, size)
+
+
+@pytest.mark.parametrize(
+    "split_at, record",
+    [
+        (r"\n\n", "{}\n\n"),
+        ("\n\n", "{}\r\n\r\n"),
+        (r"\r\n\r\n", "{}\n\n"),
+        (r"\n## ", "## {}\r\n"),
+        ("[*]", "{}[*]"),
+        (r"\\newpage", r"{}\newpage"),
+    ],
+)
+def test_a_record_that_fits_into_a_part_is_never_cut(split_at, record):
+    rng = random.Random(3)
+    for _ in range(30):
+        records = [record.format("<" + "Why?\n" * rng.randint(0, 38) + ">") for _ in range(20)]
+        parts = cut("".join(records), 200, split_at)
+        assert set(accumulate(map(len, parts))) <= set(accumulate(map(len, records)))
 
 
 async def test_stored_parts_give_back_their_rows_across_pages():
@@ -87,6 +110,16 @@ def test_the_cuts_never_move_because_users_would_pay_again(pattern, ending, leng
 def test_values_are_merged_by_their_kind(values, merged, conflicts):
     tags = {"anyOf": [{"type": "array", "items": {"$ref": "#/$defs/tag"}}, {"type": "null"}]}
     schema = {"properties": {"tags": tags}, "$defs": {"tag": {"enum": ["a", "b"]}}}
-    noted = []
+    noted = JoinFindings()
     assert merge_values(values, label_lists(schema), noted) == merged
-    assert noted == conflicts
+    assert noted.conflicts == conflicts
+
+
+@pytest.mark.parametrize(
+    "lists, repeats",
+    [([["a"], ["b", "a"]], True), ([["a", "a"], ["b"]], False), ([[{"x": 1, "y": 2}], [{"y": 2, "x": 1}]], True)],
+)
+def test_an_item_from_several_parts_is_noted_and_kept(lists, repeats):
+    noted = JoinFindings()
+    assert merge_values([{"items": items} for items in lists], [], noted) == {"items": lists[0] + lists[1]}
+    assert noted.repeats is repeats

@@ -28,6 +28,7 @@ STEP = '{"id": "a", "handler": "m:f"'
             "unknown field 'retries'",
         ),
         (HEAD + "- {id: a, ⟦handlr: f, model: m}", "unknown-field", "handlr", "handler", "unknown field 'handlr'"),
+        (HEAD + "- {id: a, ⟦split: 900, model: m}", "unknown-field", "split", "", "batch run --split"),
         (HEAD + "- ⟦{handler: f}", "missing-field", "id", "", "step number 1 needs 'id'"),
         (HEAD + "- ⟦{id: a}", "missing-field", "", "", "needs one of handler, http, model"),
         (HEAD + "- {id: a, handler: f, ⟦model: m}", "type", "model", "", "has handler and model; keep only one"),
