@@ -223,4 +223,4 @@ async def test_a_table_with_two_values_for_a_cycle_says_which_was_kept(url, tmp_
         output = await command(url, "feedback", str(table), code=1)
         assert await scores(scheduler, goal) == [9, 1]
     assert output.count("different values of rank") == 1
-    assert "kept 9 from line 3, instead of 3 from line 2" in output
+    assert "kept 9 (row 2, line 3) instead of 3 (row 1, line 2)" in output
