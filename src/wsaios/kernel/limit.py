@@ -16,6 +16,8 @@ REQUESTS: Final = "requests"
 EACH: Final = "*"
 REFUSALS: Final = frozenset({"RateLimitError", "TooManyRequests"})
 """Class names of exceptions that mean that a service rate-limited a call."""
+NO_FREE_SLOT: Final = "NoFreeSlot"
+"""The kind of failure with which a model's call returns to the queue, and which lowers no adaptive limit."""
 UNIT: Final = "[A-Za-z_][A-Za-z0-9_]{0,63}(?:=[A-Za-z0-9_.-]{1,64})?"
 """Regular expression for the name of a unit."""
 MAX_AMOUNT: Final = 1e11

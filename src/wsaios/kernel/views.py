@@ -337,6 +337,7 @@ class Overview(msgspec.Struct, frozen=True):
         awaiting_workers: The labels and resources that tasks are waiting for, because no live worker has them.
         cancelled_threads: By handler, the task id of each thread that holds a slot after a cancellation or a pause.
         failing_models: By handler, what is wrong with each model whose latest calls all failed, or whose calls wait.
+        endpoints_down: By model, the addresses of its unhealthy endpoints.
     """
 
     live: dict[str, int]
@@ -352,6 +353,7 @@ class Overview(msgspec.Struct, frozen=True):
     awaiting_workers: list[str] = []
     cancelled_threads: dict[str, list[str]] = {}
     failing_models: dict[str, str] = {}
+    endpoints_down: dict[str, list[str]] = {}
 
 
 def about(seconds: float) -> str:

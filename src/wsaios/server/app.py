@@ -77,6 +77,8 @@ class Server:
             input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,
+            endpoint_calls=registry.models.endpoint_calls,
+            cached_share=view.metrics().cached_share,
             price_of=lambda name: registry.specs[name].price if name in registry.specs else None,
             model_api=partial(model_api, registry),
             context_window=partial(context_window, registry.models),

@@ -27,6 +27,12 @@ class Checker(Generic[K]):
         self._changed = changed
         self._failures: dict[K, int] = {}
 
+    def inherit(self, key: K, old: "Checker[K]", old_key: K) -> None:
+        """Continue from what another checker has found for the same server."""
+        self._failures[key] = old._failures.get(old_key, 0)  # noqa: SLF001  # the same class
+        if old_key in old.verdicts:
+            self.verdicts[key] = old.verdicts[old_key]
+
     async def run(self) -> None:
         """Check all servers after each interval, until cancelled. Returns at once if checks are turned off."""
         due_s = (loop := asyncio.get_running_loop()).time()

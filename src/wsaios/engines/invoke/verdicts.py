@@ -25,6 +25,10 @@ class RetryAfter(Exception):
         return self.reason or f"in {self.seconds:g} s"
 
 
+class NoFreeSlot(RetryAfter):
+    """Returns a model's call to the queue, because its server is down. No service has asked for fewer calls."""
+
+
 class GiveUp(Exception):
     """Raised or returned by a handler to fail its task immediately, even if attempts remain.
 

@@ -197,6 +197,20 @@ class Models:
         model = self.served.get(name)
         return [] if model is None else model.backend.health()
 
+    def endpoint_calls(self, name: str) -> list[int]:
+        """Return the calls in flight at each endpoint of a model; nothing for a model that is not on a server."""
+        model = self.served.get(name)
+        return [] if model is None else model.backend.calls_in_flight()
+
+    def endpoints_down(self) -> dict[str, list[str]]:
+        """Return the addresses of the unhealthy endpoints, without their secrets, for each model that has any."""
+        down: dict[str, list[str]] = {}
+        for name, model in self.served.items():
+            for label, health in zip(model.backend.labels(), model.backend.health(), strict=False):
+                if health == "unhealthy":
+                    down.setdefault(name, []).append(label)
+        return down
+
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without loading it. `source` is the object that `declaration` returns."""
         self.check_currency(config.price)
@@ -307,7 +321,7 @@ class Models:
         with suppress(RuntimeError):
             loop = asyncio.get_running_loop()
             for name, model in self.served.items():
-                if model.config.preload and name not in self._preloading:
+                if (model.config.preload or model.backend.resumes_checks) and name not in self._preloading:
                     self._preloading[name] = loop.create_task(self._preload(model))
 
     async def unload(self) -> None:

@@ -49,6 +49,11 @@ class Metrics:
         """Return the load of each model, by its name; nothing on a standby."""
         return (await self._reader.gauges()).models
 
+    def cached_share(self, handler: str) -> float | None:
+        """Return the share of a model's input tokens that its servers had cached; None before the first."""
+        spend = self._counts.spent.get(handler)
+        return spend.cached_input_tokens / spend.input_tokens if spend is not None and spend.input_tokens else None
+
     async def serve(self, host: str, port: int, ready: Callable[[], bool] | None = None) -> str:
         """Serve the metrics until `ports` is closed, and return their URL. With `ready`, serve the probes too."""
         from wsaios.monitoring.metrics.endpoint import serving  # noqa: PLC0415  # aiohttp's server is slow to import

@@ -6,7 +6,7 @@ An adaptive limit lowers the number of concurrent calls when a service refuses s
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from wsaios.kernel.limit import REFUSALS
+from wsaios.kernel.limit import NO_FREE_SLOT, REFUSALS
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Event, Reported
 from wsaios.kernel.retry import wait_us
@@ -50,6 +50,8 @@ def learn_limits(table: TaskTable, events: Sequence[Event], failures: ProviderFa
 
 def _learn_from_failure(table: TaskTable, reservation: Reservation, ended: Ended, failed: Collection[Ref]) -> None:
     """Lower the adaptive limits of a call that a service has refused. `failed` has the step's failed attempts."""
+    if ended.failure is not None and ended.failure.kind == NO_FREE_SLOT:
+        return
     if ended.verdict in _ASKED_TO_WAIT:
         requested_wait_us = wait_us(_shared_wait_s(reservation, ended))
     elif ended.failure is not None and ended.failure.kind in REFUSALS:

@@ -61,6 +61,9 @@ export const workerList = (page) =>
 
 export const noModels = () => empty(t("No models yet"), t("Declare one under [models.NAME] in wsaios.toml."));
 
+const endpointStates = ({ endpoints, endpoint_calls: calls }) =>
+  endpoints.map((state, index) => h("div", {}, badge(state), calls && ` ${t("{0} in flight", calls[index])}`));
+
 export const modelList = (page) =>
   listPage(
     page,
@@ -73,9 +76,10 @@ export const modelList = (page) =>
         (model) => h("a", { href: `#/tasks?${new URLSearchParams({ handler: model.handler })}` }, model.handler),
         "text",
       ],
-      [t("Endpoints"), (model) => (model.endpoints.length ? model.endpoints.map(badge) : "–")],
+      [t("Endpoints"), (model) => (model.endpoints.length ? endpointStates(model) : "–")],
       [t("In use"), ({ load }) => (load ? `${load.busy} / ${load.slots}` : "–"), "number"],
       [t("Waiting"), ({ load }) => load?.waiting ?? "–", "number"],
+      [t("Cached input"), (model) => percent(model.cached_share), "number"],
       [t("Batch size"), (model) => model.batch_size, "number"],
       [
         "",
