@@ -86,7 +86,11 @@ def search_with_goal(sampler: str, problem: Problem, seed: int, count: int) -> t
     cycles = []
     for _ in range(count):
         question = Question(
-            tracked.strategies, tracked.estimates, goal.options.sampler, optimizer.size, awaited=tracked.awaited()
+            tracked.strategies,
+            tracked.estimates,
+            goal.options.sampler,
+            optimizer.size,
+            awaited=tracked.memory.awaited(),
         )
         chosen = suggest(question, rng)
         cycles.append(Cycle(strategy=chosen.strategy, actions=["publish"], params=chosen.params, feedback={}))

@@ -62,7 +62,7 @@ class _GoalFlags(msgspec.Struct, frozen=True, kw_only=True):
         typer.Option("--budget", metavar="UNIT=AMOUNT", help="Expire after this many seconds, tokens or this cost."),
     ] = None
     sampler: Annotated[
-        str | None, typer.Option("--sampler", metavar="NAME", help="ga, tpe, bandit or random. Default: ga.")
+        str | None, typer.Option("--sampler", metavar="NAME", help="thompson, ga, tpe, bandit or random. Default: ga.")
     ] = None
     feedback: Annotated[
         bool, typer.Option("--feedback", help="Score each cycle by the values that are reported for it later.")

@@ -10,7 +10,7 @@ CYCLES: Final = "goal.cycles"
 CYCLES_KEPT: Final = 10_000
 """How many of a goal's latest cycles stay in the ledger."""
 WINDOW: Final = 200
-"""How many of a goal's latest cycles stay in memory and inform its decisions."""
+"""How many of a goal's latest cycles stay in memory and inform its decisions, unless its sampler keeps all."""
 MAX_VALUE: Final = 1e100
 """Larger values of a metric could overflow in the optimizer's sums of squares."""
 _INTERRUPTED_IN_A_ROW: Final = 50

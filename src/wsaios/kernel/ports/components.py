@@ -6,9 +6,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
-from wsaios.kernel.goals.cycle import Cycle
-from wsaios.kernel.goals.estimate import Estimate
-from wsaios.kernel.goals.goal import Goal, GoalOptions, GoalState, GoalView, Progress
+from wsaios.kernel.goals.goal import Goal, GoalState, GoalView, Progress
 from wsaios.kernel.ports.change import Change
 from wsaios.kernel.ports.rules import RelationReader, StateReader, Verdict
 from wsaios.kernel.ports.search import Samplers
@@ -138,9 +136,6 @@ class Optimizer(Protocol):
 
     def retry(self, feasible: Callable[[Any], bool]) -> Mapping[str, Any] | None:
         """Return a feasible template that has failed before, or None."""
-
-    def estimate(self, cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:
-        """Set the rewards of a goal's cycles, given oldest first, and return an estimate per setting, best first."""
 
     def load(self, facts: Iterable[tuple[str, object]]) -> None:
         """Load the stored templates and outcomes from (key, value) pairs."""

@@ -4,7 +4,7 @@ import math
 import random
 from collections.abc import Mapping
 from statistics import fmean
-from typing import Any, get_args
+from typing import Any
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.estimate import Estimate
@@ -14,6 +14,8 @@ from wsaios.kernel.ports.search import Question
 from wsaios.scheduler.search.suggest import sampler_of, suggest
 
 _MIN_SIZE = 2
+_SAMPLERS = ("ga", "tpe", "bandit", "random")
+"""``thompson`` is only for goals, because it learns by repeating settings."""
 
 
 class Search:
@@ -33,8 +35,8 @@ class Search:
     def __init__(
         self, space: Mapping[str, Any], sampler: SamplerName = "ga", *, size: int = 10, seed: int | None = None
     ) -> None:
-        if sampler not in get_args(SamplerName):
-            raise InvalidInput("sampler", f"must be one of {', '.join(get_args(SamplerName))}, not {sampler!r}")
+        if sampler not in _SAMPLERS:
+            raise InvalidInput("sampler", f"must be one of {', '.join(_SAMPLERS)}, not {sampler!r}")
         if size < _MIN_SIZE:
             raise InvalidInput("size", f"must be at least {_MIN_SIZE}, not {size!r}")
         sampler_of(sampler)

@@ -71,3 +71,12 @@ def test_whether_a_metric_accumulates_is_inferred_from_repeats(cumulative):
 def test_three_outliers_in_a_row_discard_the_earlier_measurements(outliers, kept):
     cycles = history([("b", 3), *[("a", 5)] * 20, *[("a", 1)] * outliers], cumulative=True)
     assert {each.strategy for each in estimate(cycles, GoalOptions())} == kept
+
+
+@pytest.mark.parametrize(
+    "marks, kept",
+    [("11111000", 8), ("1" * 60 + "000", 63), ("11111" + "011" * 10 + "00000", 40), ("1" * 30 + "0000", 4)],
+)
+def test_equal_marks_in_a_row_discard_the_others_only_if_chance_cannot_explain_them(marks, kept):
+    cycles = history([("a", int(mark)) for mark in marks], cumulative=False)
+    assert len(estimate(cycles, GoalOptions(cumulative=False))[0].trials) == kept

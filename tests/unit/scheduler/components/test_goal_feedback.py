@@ -7,9 +7,9 @@ import pytest
 
 from wsaios import GoalQueue, StateStore, errors
 from wsaios.kernel.goals.cycle import Cycle
-from wsaios.kernel.goals.feedback import informative, remembered
 from wsaios.kernel.goals.fitness import score
 from wsaios.kernel.goals.goal import GoalOptions
+from wsaios.kernel.goals.memory.recent import informative, remembered
 from wsaios.kernel.goals.space import setting_key, strategy_of
 from wsaios.kernel.ports.search import Question
 from wsaios.scheduler.core.goals.metric import Metric

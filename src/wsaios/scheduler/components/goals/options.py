@@ -22,10 +22,14 @@ _NOT_WITH_FEEDBACK: Final = {
     "confirm": "the goal does not wait for the scores of further trials",
     "cumulative": "each cycle has its own score",
 }
+_NOT_WITH_THOMPSON: Final = {
+    "confirm": "it already waits until the best setting's mean is clearly past the target",
+    "size": "it has no population",
+}
 _HINTS: Final = {
     "confirm": "a number of trials, up to 100",
     "direction": "up or down",
-    "sampler": "ga, tpe, bandit or random",
+    "sampler": "thompson, ga, tpe, bandit or random",
     "budget": "a mapping with seconds, tokens or cost",
     "deadline": "a datetime with a time zone, or a Unix timestamp",
     "strategies": "a list such as [{'actions': ['fetch']}]",
@@ -49,6 +53,18 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
         )
     if options.confirm and (options.target is None or options.cumulative):
         raise InvalidInput("goal confirm", "needs a target, and a metric that is a score and not cumulative")
+    _check_strategies(options)
+    if options.feedback:
+        _check_feedback(options)
+    if options.sampler == "thompson":
+        _refuse_combined(options, "the sampler thompson", _NOT_WITH_THOMPSON)
+    if options.metric is not None and not options.state_key and expressions is not None:
+        for reference in expressions.compile(options.metric).references:
+            _check_reference(reference.path, options)
+    return options
+
+
+def _check_strategies(options: GoalOptions) -> None:
     if len(options.strategies) > MAX_STRATEGIES:
         raise InvalidInput("goal strategies", f"may be at most {MAX_STRATEGIES}; use parameters for their variants")
     for number, strategy in enumerate(options.strategies, start=1):
@@ -57,12 +73,6 @@ def options_of(given: Mapping[str, Any], expressions: Expressions | None) -> Goa
                 f"strategy {number}", f"unknown key {min(unknown)!r}; valid: {', '.join(_STRATEGY_KEYS)}"
             )
         strategy_of(strategy, f"strategy {number}")
-    if options.feedback:
-        _check_feedback(options)
-    if options.metric is not None and not options.state_key and expressions is not None:
-        for reference in expressions.compile(options.metric).references:
-            _check_reference(reference.path, options)
-    return options
 
 
 def _check_feedback(options: GoalOptions) -> None:
@@ -70,9 +80,13 @@ def _check_feedback(options: GoalOptions) -> None:
         raise InvalidInput("goal feedback", "needs a metric that reads a reported value, such as feedback.rank")
     if "task_id" in options.feedback_names:
         raise InvalidInput("goal metric", "task_id names the cycle, so a reported value needs another name")
-    for name, reason in _NOT_WITH_FEEDBACK.items():
+    _refuse_combined(options, "feedback", _NOT_WITH_FEEDBACK)
+
+
+def _refuse_combined(options: GoalOptions, other: str, reasons: Mapping[str, str]) -> None:
+    for name, reason in reasons.items():
         if getattr(options, name):
-            raise InvalidInput(f"goal {name}", f"cannot be combined with feedback: {reason}")
+            raise InvalidInput(f"goal {name}", f"cannot be combined with {other}: {reason}")
 
 
 def _check_reference(path: tuple[str, ...], options: GoalOptions) -> None:

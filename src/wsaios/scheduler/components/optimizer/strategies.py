@@ -64,7 +64,7 @@ class ParamOptimizer:
     """Chooses a strategy: tries each template once, then picks the one with the best reported outcomes.
 
     `optimize` and `tell` serve goals without a metric; their outcomes are keyed by a template's list of actions. A goal
-    with a metric has its own measurements, which `estimate` evaluates.
+    with a metric has its own measurements.
 
     Args:
         size: For how many removed templates the outcomes are remembered, so that a template that is added back need not
@@ -155,7 +155,7 @@ class ParamOptimizer:
     def estimate(self, cycles: Sequence[Cycle], options: GoalOptions, baseline: float | None) -> list[Estimate]:
         """Compute the reward of each of a goal's cycles, and return an estimate for each setting, best first.
 
-        `cycles` must be ordered oldest first. The rewards are written into them.
+        `cycles` must be ordered oldest first. The rewards are written into them, and recent ones count more.
         """
         return fitness.score(cycles, options, baseline)
 
