@@ -1,10 +1,13 @@
 """The samples that CI runs keep what their marks promise."""
 
+from fnmatch import fnmatchcase
 from itertools import combinations, product
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from tests.ci_subset import ORDINARY_SHARE, WHOLE_FILES, outside_subset
 from tests.selection import outside_sample
 
 VALUES = {"ledger": ("sqlite", "postgres"), "lane": ("loop", "thread", "process"), "size": (0, 1, 10, 1000)}
@@ -13,8 +16,8 @@ VALUES = {"ledger": ("sqlite", "postgres"), "lane": ("loop", "thread", "process"
 class Case:
     """What `outside_sample` reads of a collected test."""
 
-    def __init__(self, values, *marks):
-        self.nodeid = f"test_file.py::test_it[{values}]"
+    def __init__(self, values, *marks, test):
+        self.nodeid = f"{test}[{values}]"
         self.callspec = SimpleNamespace(params=dict(zip(VALUES, values, strict=True)))
         self.marks = {mark.name: mark for mark in marks}
 
@@ -25,12 +28,12 @@ class Case:
         return iter([(self, self.marks[name])] if name in self.marks else [])
 
 
-def cases_with(*marks):
-    return [Case(values, *marks) for values in product(*VALUES.values())]
+def cases_with(*marks, test="test_file.py::test_it"):
+    return [Case(values, *marks, test=test) for values in product(*VALUES.values())]
 
 
-def kept(cases, **options):
-    left_out = outside_sample(cases, **options)
+def kept(cases):
+    left_out = outside_sample(cases)
     return [case for case in cases if case not in left_out]
 
 
@@ -55,18 +58,47 @@ def test_no_sample_leaves_out_a_regression(mark):
     assert regression in kept(cases)
 
 
-def test_a_test_without_marks_is_sampled_only_on_request():
+def test_a_test_without_marks_is_not_sampled():
     cases = cases_with()
     assert kept(cases) == cases
-    assert len(kept(cases, one_case=True)) == 1
 
 
-def test_the_one_case_of_a_test_is_in_its_usual_sample():
-    cases = cases_with(pytest.mark.covering(1))
-    (case,) = kept(cases, one_case=True)
-    assert case in kept(cases)
+def file_of_tests(path, count, *marks):
+    return [case for number in range(count) for case in cases_with(*marks, test=f"{path}::test_{number}")]
 
 
-def test_a_test_can_keep_every_case():
-    cases = cases_with(pytest.mark.every_case)
-    assert kept(cases, one_case=True) == cases
+def names_of(cases):
+    return {case.nodeid.partition("[")[0] for case in cases}
+
+
+def test_ci_keeps_a_fixed_share_of_the_ordinary_slow_tests_with_all_their_cases():
+    cases = file_of_tests("test_file.py", 200, pytest.mark.slow)
+    left_out = outside_subset(cases)
+    kept_tests = names_of(set(cases) - left_out)
+    assert len(kept_tests) / 200 == pytest.approx(ORDINARY_SHARE, abs=0.1)
+    assert kept_tests.isdisjoint(names_of(left_out))
+    assert outside_subset(cases[::-1]) == left_out
+
+
+def test_ci_keeps_a_test_of_every_file():
+    cases = [case for number in range(20) for case in file_of_tests(f"test_{number}.py", 1, pytest.mark.slow)]
+    assert outside_subset(cases) == set()
+
+
+@pytest.mark.parametrize(
+    "path, marks",
+    [
+        ("test_file.py", []),
+        ("test_file.py", [pytest.mark.slow, pytest.mark.critical]),
+        ("test_file.py", [pytest.mark.slow, pytest.mark.regression]),
+        ("tests/acceptance/crash/test_rounds.py", [pytest.mark.slow]),
+    ],
+)
+def test_ci_keeps_every_test_that_is_fast_critical_or_a_regression(path, marks):
+    assert outside_subset(file_of_tests(path, 20, *marks)) == set()
+
+
+def test_every_pattern_of_whole_files_matches_a_file():
+    root = Path(__file__).parents[2]
+    paths = [path.relative_to(root).as_posix() for path in root.glob("tests/**/test_*.py")]
+    assert [pattern for pattern in WHOLE_FILES if not any(fnmatchcase(path, pattern) for path in paths)] == []

@@ -220,6 +220,7 @@ async def test_a_workflow_with_the_key_of_its_submitter_is_refused(app, step, pu
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_workflow_is_also_refused_outside_the_schedulers_process(app):
     await app.scheduler.publish(
         {"name": "flow", "steps": [{"id": "only", "handler": "by_default", "args": {"name": 1}}]}
@@ -254,6 +255,7 @@ async def test_work_with_the_key_of_its_submitter_is_refused(app, handler, argum
         pytest.param(submit_with_own_client, "process", marks=pytest.mark.slow),
     ],
 )
+@pytest.mark.regression
 async def test_a_handlers_own_client_refuses_its_key_too(app, function, lane):
     app.scheduler.add_handler("with_client", function, lane=lane, max_attempts=1)
     task = await app.scheduler.submit("with_client", {"url": app.scheduler.url}, order_key="chat")

@@ -53,6 +53,7 @@ def test_an_input_that_changed_before_the_batch_finished_is_a_different_batch(fo
 @pytest.mark.slow
 @pytest.mark.parametrize("out", ["wsaios.db", "wsaios.db-wal", "wsaios.db.lock", "./wsaios.db"])
 @pytest.mark.sample(2)
+@pytest.mark.critical
 def test_results_never_go_where_the_ledger_is(folder: Folder, out: str) -> None:
     folder.texts("a.csv", 5)
     for before in (0, 5):
@@ -66,6 +67,7 @@ def test_results_never_go_where_the_ledger_is(folder: Folder, out: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_the_errors_of_one_batch_never_meet_the_results_of_another(folder: Folder) -> None:
     folder.texts("a.csv", 5)
     folder.texts("b.csv", 6)

@@ -113,6 +113,7 @@ def test_an_outage_holds_the_batch_until_the_provider_is_back(folder, provider, 
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_run_that_gets_only_rate_limits_warns_with_the_whole_message_and_keeps_waiting(folder, provider):
     provider.answer = lambda _: (429, "Too many requests. " * 20 + "\n* limit: 0")
     with traced(folder, batch_arguments("in.csv", "api:ask", "--outage-timeout", "0.2", "--quiet")) as run:

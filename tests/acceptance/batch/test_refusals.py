@@ -184,6 +184,7 @@ def test_a_refusal_is_a_json_object_when_json_is_requested(folder: Folder) -> No
 
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("--json",)])
+@pytest.mark.regression
 def test_a_name_that_is_not_text_is_refused(folder: Folder, options: tuple[str, ...]) -> None:
     folder.write("in.csv", GOOD)
     (folder.path / os.fsdecode(b"in\xff.csv")).write_text(GOOD)

@@ -55,6 +55,7 @@ def test_a_run_on_postgresql_is_paused_and_cancelled(folder, service, started, p
     assert len(calls.asked) == 1
 
 
+@pytest.mark.critical
 def test_a_run_submits_its_batch_again_if_the_first_dies_during_the_upload(folder, service, started):
     dying = {"WSAIOS_FAILPOINT": "ledger.accepted@2"}
     with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", rows=1), **dying) as first:
@@ -67,6 +68,7 @@ def test_a_run_submits_its_batch_again_if_the_first_dies_during_the_upload(folde
 
 
 @pytest.mark.parametrize("seed", [1, 6, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(7, 17))])
+@pytest.mark.critical
 def test_three_runs_with_two_models_are_killed_or_end_in_any_order(folder, service, started, seed):
     check_three_runs(folder.path, service, started, seed)
 
@@ -90,6 +92,7 @@ def test_a_run_is_paused_resumed_and_cancelled_and_takes_no_other_work(folder, s
     assert "1 succeeded, 0 failed, 29 cancelled" in run.output
 
 
+@pytest.mark.critical
 def test_a_cap_is_set_during_the_run(folder, service, started, client):
     arguments = command(folder.path, "a", "m", "--running", "1", "--token-budget", "100000")
     with HeldCalls(service) as calls, started(*arguments) as run:
@@ -117,6 +120,7 @@ def test_runs_share_a_models_limit_and_an_abandoned_batch_stays_still(folder, se
     assert sorted(calls.asked) == [*texts("a", 4), *texts("c", 4)]
 
 
+@pytest.mark.regression
 def test_a_trial_goes_ahead_of_the_rows_of_a_long_run_with_the_same_model(folder, service, started):
     with HeldCalls(service) as calls, started(*command(folder.path, "a", "m", "--running", "1")):
         calls.wait_for(1)
@@ -126,6 +130,7 @@ def test_a_trial_goes_ahead_of_the_rows_of_a_long_run_with_the_same_model(folder
             assert calls.count("a") == 1
 
 
+@pytest.mark.regression
 def test_one_run_after_another_joins_with_a_model_that_the_first_does_not_use(folder, service, started, monkeypatch):
     monkeypatch.chdir(folder.path)
     monkeypatch.setenv("OPENAI_API_KEY", KEY)

@@ -25,6 +25,7 @@ def by_shell(folder: Folder, command: str, **extra: str) -> Done:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_batch_continues_when_the_reader_of_its_progress_leaves(folder: Folder) -> None:
     folder.texts("in.csv", SLOW)
     line = " ".join(batch_arguments("in.csv", "work:slow"))
@@ -42,6 +43,7 @@ def test_a_batch_continues_when_its_progress_output_finds_the_disk_full(folder: 
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_batch_continues_when_its_terminal_is_closed(folder: Folder) -> None:
     folder.texts("in.csv", SLOW)
     leader, follower = pytest.importorskip("pty", exc_type=ImportError).openpty()
@@ -61,6 +63,7 @@ def test_a_batch_continues_when_its_terminal_is_closed(folder: Folder) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_the_exit_status_is_that_of_the_batch_when_the_summary_is_not_read(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     good = " ".join(batch_arguments("in.csv", "work:shout"))
@@ -83,6 +86,7 @@ def test_a_ledger_that_cannot_grow_is_reported_as_an_error_of_the_command(folder
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_read_only_commands_exit_cleanly_when_their_pipe_closes_early(folder: Folder) -> None:
     folder.texts("in.csv", 1000)
     assert folder.batch("in.csv", "work:shout", "--quiet").status == 0
@@ -99,6 +103,7 @@ def test_output_to_a_full_device_is_reported_as_an_ordinary_error(folder: Folder
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_streams_that_were_never_open_do_no_harm(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     line = " ".join(batch_arguments("in.csv", "work:loud"))
@@ -108,6 +113,7 @@ def test_streams_that_were_never_open_do_no_harm(folder: Folder) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_what_an_old_encoding_lacks_is_escaped(folder: Folder) -> None:
     folder.texts("in.csv", 4)
     assert folder.batch("in.csv", "work:shout", "--quiet").status == 0

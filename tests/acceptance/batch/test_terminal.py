@@ -47,6 +47,7 @@ def test_a_narrow_terminal_shows_numbers_instead_of_a_bar(folder: Folder) -> Non
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_terminal_that_cannot_move_its_cursor_gets_lines(folder: Folder) -> None:
     folder.texts("in.csv", 100)
     status, shown = on_a_terminal(folder, *batch_arguments("in.csv", "work:slow"), term="dumb")

@@ -38,7 +38,6 @@ WRITTEN_BY_PEOPLE = [document for document in documents() if DOCS / "reference" 
 PYTHON = [block for document in WRITTEN_BY_PEOPLE for block in blocks(document) if block.language == "python"]
 
 
-@pytest.mark.every_case
 @pytest.mark.parametrize("document", WITH_RUNNABLE, ids=name)
 def test_following_a_document_prints_what_it_says(
     document: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

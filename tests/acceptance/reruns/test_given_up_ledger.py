@@ -19,6 +19,7 @@ def terminals(tmp_path):
         yield both
 
 
+@pytest.mark.regression
 def test_a_command_that_names_the_run_does_not_take_it_to_the_new_owners_server(terminals):
     left, right = terminals
     first, run = start_and_wait(left, EACH, APPROVE, PUBLISH)
@@ -31,6 +32,7 @@ def test_a_command_that_names_the_run_does_not_take_it_to_the_new_owners_server(
     assert (left.bought, right.bought) == (["draft", "publish"], ["draft"])
 
 
+@pytest.mark.regression
 def test_the_command_returns_for_a_callback_that_the_new_owner_cannot_sign(terminals):
     left, right = terminals
     left.environment |= {"WSAIOS_CALLBACK_SECRET": "whsec_" + "A" * 32, "WSAIOS_HTTP_PRIVATE_HOSTS": "127.0.0.1"}
@@ -47,6 +49,7 @@ def test_the_command_returns_for_a_callback_that_the_new_owner_cannot_sign(termi
         assert len(receiver.requests) == 1
 
 
+@pytest.mark.regression
 def test_the_new_owner_does_not_report_the_runs_handlers_as_missing(terminals):
     left, right = terminals
     (left.folder / "steps.py").write_text("def send():\n    pass\n")
@@ -59,6 +62,7 @@ def test_the_new_owner_does_not_report_the_runs_handlers_as_missing(terminals):
         assert not client.overview().lacking
 
 
+@pytest.mark.regression
 def test_ctrl_c_in_an_outage_says_that_the_run_is_not_paused(tmp_path, durable_postgres):
     with two_terminals(tmp_path, durable_postgres.fresh()) as (left, right):
         first, run = start_and_wait(left, EACH, APPROVE, PUBLISH)

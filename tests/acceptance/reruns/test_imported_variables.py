@@ -76,6 +76,7 @@ def seen_by(command):
 
 @pytest.mark.parametrize("terminal", ["sqlite", "postgres"], indirect=True)
 @pytest.mark.parametrize("first, second", [("changes_jobs", "plain_jobs"), ("plain_jobs", "changes_jobs")])
+@pytest.mark.regression
 def test_two_runs_each_keep_their_own_variables(terminal, first, second):
     expected = {"changes_jobs": ("live,live,",) * 2, "plain_jobs": (",test,north",) * 2}
     shell = having(terminal, STAGE="test", REGION="north")
@@ -86,6 +87,7 @@ def test_two_runs_each_keep_their_own_variables(terminal, first, second):
     assert "warning" not in trial.err + waiting.err
 
 
+@pytest.mark.regression
 def test_a_killed_runs_child_imports_its_module_only_when_the_run_is_continued(terminal):
     wait = {"wait_for": {"event": "child"}}
     child = define(terminal, "child", call("changes_jobs") | wait, ECHO | wait)
@@ -107,6 +109,7 @@ def test_a_killed_runs_child_imports_its_module_only_when_the_run_is_continued(t
 @pytest.mark.parametrize(
     "first, second", [("adds_key_jobs", "plain_jobs"), ("adds_jobs", "reader"), ("reader", "adds_jobs")]
 )
+@pytest.mark.regression
 def test_an_approved_run_goes_on_beside_a_busy_one_despite_an_added_variable(terminal, first, second):
     waiting = start_waiting(terminal, call(first))
     busy = terminal.start("workflow", "run", define(terminal, "night", call(second), HOLD))
@@ -122,6 +125,7 @@ def test_an_approved_run_goes_on_beside_a_busy_one_despite_an_added_variable(ter
         assert "warning" not in command.err
 
 
+@pytest.mark.regression
 def test_a_run_without_python_steps_keeps_its_variables_when_another_joins(terminal):
     waiting = start_waiting(terminal, ECHO)
     joined = run(terminal, call("adds_jobs"), ECHO)
@@ -131,6 +135,7 @@ def test_a_run_without_python_steps_keeps_its_variables_when_another_joins(termi
     assert "warning" not in waiting.err
 
 
+@pytest.mark.regression
 def test_a_queued_run_keeps_the_variables_of_its_module_and_the_command_is_warned(terminal):
     terminal.run("workflow", "run", define(terminal, "queued", call("changes_jobs"), ECHO), "--detach")
     waiting = start_waiting(having(terminal, REGION="north"), call("plain_jobs"))

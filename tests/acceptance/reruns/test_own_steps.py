@@ -130,6 +130,7 @@ def result_of(command):
     return command.end().json["result"]
 
 
+@pytest.mark.regression
 def test_each_run_has_the_modules_of_its_own_command(terminal, leader):
     rows = QUOTE | {"id": "rows", "foreach": "[1, 2]"}
     programs = {"id": "programs", "foreach": "[1, 2]", "command": ["sh", "-c", "echo $PPID"]}
@@ -142,6 +143,7 @@ def test_each_run_has_the_modules_of_its_own_command(terminal, leader):
     assert result_of(leader)["quote"] == "20"
 
 
+@pytest.mark.regression
 def test_a_function_with_a_new_argument_takes_turns(terminal, leader):
     Path("jobs.py").write_text("def quote(rebate):\n    return 25 - rebate\n")
     assert result_of(terminal.start(*define("second", QUOTE | {"args": {"rebate": 1}}))) == {"quote": 24}
@@ -153,6 +155,7 @@ def test_a_function_with_a_new_argument_takes_turns(terminal, leader):
     "step, number",
     [(HOLD, signal.SIGKILL), (HOLD, signal.SIGINT), ({"id": "hold", "command": ["sh", "-c", SCRIPT]}, signal.SIGKILL)],
 )
+@pytest.mark.regression
 def test_a_step_outlasts_its_leader_and_runs_once(terminal, leader, step, number):
     second = start_holding(terminal, step, QUOTE | AFTER_HOLD)
     stop(leader, number)
@@ -163,6 +166,7 @@ def test_a_step_outlasts_its_leader_and_runs_once(terminal, leader, step, number
     assert log() == ONCE
 
 
+@pytest.mark.regression
 def test_a_step_that_the_new_leader_has_missed_is_repeated_only_after_its_end(terminal, leader):
     second = start_holding(terminal, HOLD)
     second.send(signal.SIGSTOP)
@@ -175,6 +179,7 @@ def test_a_step_that_the_new_leader_has_missed_is_repeated_only_after_its_end(te
     assert log() == ONCE * 2
 
 
+@pytest.mark.regression
 def test_a_nested_run_outlasts_the_leader(terminal, leader):
     second = start_holding(terminal, {"id": "nested", "command": [*WSAIOS, *define("inner", HOLD, QUOTE | AFTER_HOLD)]})
     stop(leader)
@@ -183,6 +188,7 @@ def test_a_nested_run_outlasts_the_leader(terminal, leader):
     assert log() == ONCE
 
 
+@pytest.mark.regression
 def test_a_nested_batch_outlasts_the_leader(terminal, leader):
     step = {"id": "nested", "command": [*WSAIOS, *batch(terminal, ["HOLD"])], "max_attempts": 1}
     second = terminal.start(*define("second", step))
@@ -193,6 +199,7 @@ def test_a_nested_batch_outlasts_the_leader(terminal, leader):
 
 
 @pytest.mark.usefixtures("leader")
+@pytest.mark.regression
 def test_the_step_of_a_killed_command_waits_for_its_repeat(terminal):
     stop(start_holding(terminal, HOLD))
     release()
@@ -205,6 +212,7 @@ def test_the_step_of_a_killed_command_waits_for_its_repeat(terminal):
 
 @pytest.mark.usefixtures("leader")
 @pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.regression
 def test_a_command_that_names_a_run_executes_it_only_if_its_own_command_has_died(terminal, is_killed):
     second = start_waiting(terminal, "second", QUOTE | {"wait_for": {"event": "second"}})
     Path("price").write_text("30")
@@ -218,6 +226,7 @@ def test_a_command_that_names_a_run_executes_it_only_if_its_own_command_has_died
 
 
 @pytest.mark.parametrize("leader_dies", [False, True])
+@pytest.mark.regression
 def test_ctrl_c_waits_for_the_running_step_and_keeps_its_result(terminal, leader, leader_dies):
     second = start_holding(terminal, HOLD, QUOTE | AFTER_HOLD)
     second.send(signal.SIGINT)
@@ -232,6 +241,7 @@ def test_ctrl_c_waits_for_the_running_step_and_keeps_its_result(terminal, leader
 
 
 @pytest.mark.usefixtures("leader")
+@pytest.mark.regression
 def test_a_second_ctrl_c_ends_the_command_during_its_step(terminal):
     second = start_holding(terminal, HOLD)
     second.send(signal.SIGINT)
@@ -241,6 +251,7 @@ def test_a_second_ctrl_c_ends_the_command_during_its_step(terminal):
 
 
 @pytest.mark.usefixtures("leader")
+@pytest.mark.regression
 def test_ctrl_c_gives_up_on_a_step_whose_child_is_paused(terminal):
     second = start_holding(terminal, ASK)
     second.send(signal.SIGINT)
@@ -252,6 +263,7 @@ def test_ctrl_c_gives_up_on_a_step_whose_child_is_paused(terminal):
     assert terminal.bought == ["hello"]
 
 
+@pytest.mark.regression
 def test_a_function_calls_a_configured_model_with_the_key_of_its_own_command(terminal):
     config = Path("wsaios.toml")
     config.write_text(config.read_text() + 'api_key_env = "ACCOUNT"\n')
@@ -264,6 +276,7 @@ def test_a_function_calls_a_configured_model_with_the_key_of_its_own_command(ter
 
 
 @pytest.mark.usefixtures("leader")
+@pytest.mark.regression
 def test_map_in_a_step_uses_the_leaders_model_and_the_commands_function(terminal):
     second = terminal.start(*define("second", {"id": "table", "handler": "jobs:table"}, QUOTE))
     [answered], [quoted] = result_of(second)["table"]
@@ -272,6 +285,7 @@ def test_map_in_a_step_uses_the_leaders_model_and_the_commands_function(terminal
 
 
 @pytest.mark.usefixtures("leader")
+@pytest.mark.regression
 def test_joined_and_nested_coroutines_run_in_the_main_thread(terminal):
     query = {"id": "query", "handler": "jobs:query", "max_attempts": 1}
     nested = {"id": "nested", "command": [*WSAIOS, *define("inner", query)], "max_attempts": 1}
@@ -280,6 +294,7 @@ def test_joined_and_nested_coroutines_run_in_the_main_thread(terminal):
     assert json.loads(result["nested"]["stdout"])["result"] == {"query": 42}
 
 
+@pytest.mark.regression
 def test_a_coroutine_that_uses_the_state_between_two_leaders_is_repeated_without_using_an_attempt(terminal, leader):
     second = start_holding(terminal, {"id": "query", "handler": "jobs:block_and_query", "max_attempts": 1})
     stop(leader)
@@ -289,6 +304,7 @@ def test_a_coroutine_that_uses_the_state_between_two_leaders_is_repeated_without
 
 
 @pytest.mark.parametrize("earlier_leads", [True, False])
+@pytest.mark.regression
 def test_commands_without_python_steps_share_a_ledger_with_0_9_0(terminal, tmp_path, earlier_leads):
     earlier = copy(terminal)
     earlier.environment = terminal.environment | environment_of("0.9.0", tmp_path / "release")
@@ -300,6 +316,7 @@ def test_commands_without_python_steps_share_a_ledger_with_0_9_0(terminal, tmp_p
     assert terminal.bought == ["row", "hello"]
 
 
+@pytest.mark.regression
 def test_an_approved_run_whose_module_adds_a_models_key_goes_on_beside_a_busy_program(terminal):
     terminal.environment.pop("ANTHROPIC_API_KEY", None)
     Path("jobs.py").write_text(JOBS + "os.environ['ANTHROPIC_API_KEY'] = 'added'")
@@ -313,6 +330,7 @@ def test_an_approved_run_whose_module_adds_a_models_key_goes_on_beside_a_busy_pr
     assert result_of(second)["show"]["stdout"] == ""
 
 
+@pytest.mark.regression
 def test_coroutines_keep_their_event_loop_after_the_ledger_was_given_up(terminal):
     count = {"id": "before", "handler": "jobs:count_loops"}
     first = start_waiting(terminal, "first", count, count | APPROVAL | {"id": "after"})
@@ -322,6 +340,7 @@ def test_coroutines_keep_their_event_loop_after_the_ledger_was_given_up(terminal
     assert result_of(first)["after"] == 1
 
 
+@pytest.mark.regression
 def test_the_leader_imports_a_joined_runs_function_for_a_batch_and_for_queued_work(terminal):
     leader = start_waiting(terminal, "first", {"id": "approval"} | APPROVAL)
     release()
@@ -334,6 +353,7 @@ def test_the_leader_imports_a_joined_runs_function_for_a_batch_and_for_queued_wo
         assert client.run_result(queued) == {"hold": leader.process.pid}
 
 
+@pytest.mark.regression
 def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrated_ledger_back(terminal, tmp_path):
     earlier = copy(terminal)
     earlier.environment = terminal.environment | environment_of("0.9.0", tmp_path / "release")
@@ -373,6 +393,7 @@ def take_over_with_another_key(terminal, leader, joined):
 
 
 @pytest.mark.parametrize("kind", ["batch", "run"])
+@pytest.mark.regression
 def test_a_nested_command_is_not_continued_with_the_key_of_a_new_leader(terminal, leader, kind):
     call = {"id": "call", "model": "chat", "args": {"prompt": "HOLD"}}
     nested = batch(terminal, ["HOLD"]) if kind == "batch" else define("inner", call)
@@ -384,6 +405,7 @@ def test_a_nested_command_is_not_continued_with_the_key_of_a_new_leader(terminal
     assert terminal.keys == {"key-left"}
 
 
+@pytest.mark.regression
 def test_a_waiting_command_leaves_a_free_ledger_to_one_that_executes_steps(terminal, leader):
     second = start_holding(terminal, HOLD)
     terminal.environment["OPENAI_API_KEY"] = "other"
@@ -396,6 +418,7 @@ def test_a_waiting_command_leaves_a_free_ledger_to_one_that_executes_steps(termi
     third.end()
 
 
+@pytest.mark.regression
 def test_map_in_a_step_waits_for_a_leader_with_its_key(terminal, leader):
     second = start_holding(terminal, QUOTE, {"id": "table", "handler": "jobs:late_table", "max_attempts": 1})
     take_over_with_another_key(terminal, leader, second)
@@ -405,6 +428,7 @@ def test_map_in_a_step_waits_for_a_leader_with_its_key(terminal, leader):
     assert terminal.keys == {"key-left"}
 
 
+@pytest.mark.regression
 def test_map_in_a_step_may_name_a_function_that_the_leaders_run_lacks(terminal):
     start_waiting(terminal, "first", {"id": "approval"} | APPROVAL)
     table = {"id": "table", "handler": "jobs:table", "max_attempts": 1}

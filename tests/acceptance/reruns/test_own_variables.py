@@ -48,6 +48,7 @@ def approve(terminal, name, command):
     return command.end().json["result"]["call"]
 
 
+@pytest.mark.regression
 def test_a_joined_run_its_children_and_its_retry_give_commands_their_own_variables(terminal):
     show = SHOW | {"max_attempts": 1, "on_failure": "continue"}
     terminal.run("workflow", "publish", define(terminal, "child", show))
@@ -64,6 +65,7 @@ def test_a_joined_run_its_children_and_its_retry_give_commands_their_own_variabl
     ]
 
 
+@pytest.mark.regression
 def test_python_steps_and_those_of_child_workflows_get_their_own_variables(terminal):
     file = define(terminal, "child", CALL)
     terminal.run("workflow", "publish", file)
@@ -77,6 +79,7 @@ def test_python_steps_and_those_of_child_workflows_get_their_own_variables(termi
     assert approve(terminal, "release", first) == "live"
 
 
+@pytest.mark.regression
 def test_variables_that_steps_set_prevent_no_join_and_reach_the_commands_after_them(terminal):
     (terminal.folder / "days.py").write_text("import os\ndef choose():\n    os.environ['DAY'] = 'monday'\n")
     (terminal.folder / "plots.py").write_text(
@@ -96,6 +99,7 @@ def test_variables_that_steps_set_prevent_no_join_and_reach_the_commands_after_t
         assert joined.json["result"]["show"]["stdout"] == expected
 
 
+@pytest.mark.regression
 def test_a_run_that_gave_up_the_ledger_keeps_its_variables(terminal):
     first = start_waiting(having(terminal, STAGE="live"), "release")
     (terminal.folder / "other.py").write_text("import os\ndef stage():\n    return os.environ['STAGE']\n")
@@ -108,6 +112,7 @@ def test_a_run_that_gave_up_the_ledger_keeps_its_variables(terminal):
     assert approve(terminal, "trial", second) == "test"
 
 
+@pytest.mark.regression
 def test_a_command_names_the_running_scheduler_and_the_files_that_it_has_not_reloaded(terminal):
     file = define(terminal, "night", CALL)
     with terminal.serving():
@@ -122,6 +127,7 @@ def nested_run(name, file, **variables):
     return {"id": name, "command": [sys.executable, "-m", "wsaios", "workflow", "run", file], "env": variables}
 
 
+@pytest.mark.regression
 def test_a_nested_run_executes_its_own_steps_or_says_why_it_cannot(terminal):
     own = nested_run("own", define(terminal, "own", CALL), STAGE="test")
     other = nested_run("other", define(terminal, "other", CALL), STAGE="test", OPENAI_API_KEY="other")
@@ -134,6 +140,7 @@ def test_a_nested_run_executes_its_own_steps_or_says_why_it_cannot(terminal):
     assert outer.err.count("it differs in its key or server") == 1
 
 
+@pytest.mark.regression
 def test_a_nested_run_on_postgres_says_whose_variables_it_gets(tmp_path, postgres):
     with two_terminals(tmp_path, postgres.fresh()) as (terminal, _):
         inner = nested_run("inner", define(terminal, "inner", {"id": "only", "command": ["true"]}), DRY_RUN="1")
@@ -141,6 +148,7 @@ def test_a_nested_run_on_postgres_says_whose_variables_it_gets(tmp_path, postgre
     assert "with its own environment variables" in outer.json["result"]["inner"]["stderr"]
 
 
+@pytest.mark.regression
 def test_a_joined_command_shows_the_warnings_of_its_run_and_its_children_only(terminal):
     null = {"id": "read", "command": ["cat"], "stdin": "got ${null}"}
     terminal.run(

@@ -58,6 +58,7 @@ def buying_no_old_text(terminal):
     ],
     indirect=["terminal"],
 )
+@pytest.mark.regression
 def test_a_service_does_not_pay_for_a_killed_run_that_was_corrected(terminal, number, options):
     killed = kill(terminal, *workflow(terminal, EACH), number=number)
     with buying_no_old_text(terminal):
@@ -68,6 +69,7 @@ def test_a_service_does_not_pay_for_a_killed_run_that_was_corrected(terminal, nu
     assert status(terminal, killed).state == "paused"
 
 
+@pytest.mark.regression
 def test_a_correction_that_fails_or_is_killed_has_replaced_the_run_too(terminal):
     first = kill(terminal, *workflow(terminal, EACH))
     second = kill(terminal, *workflow(terminal, CORRECTED))
@@ -76,6 +78,7 @@ def test_a_correction_that_fails_or_is_killed_has_replaced_the_run_too(terminal)
     assert status(terminal, second).interrupted
 
 
+@pytest.mark.regression
 def test_going_back_continues_the_replaced_run_and_pauses_its_correction(terminal):
     first = kill(terminal, *workflow(terminal, EACH))
     second = kill(terminal, *workflow(terminal, CORRECTED))
@@ -94,6 +97,7 @@ def test_going_back_continues_the_replaced_run_and_pauses_its_correction(termina
         ((), TEXTS, ("--fresh", "--tenant", "acme"), False),
     ],
 )
+@pytest.mark.regression
 def test_the_same_definition_replaces_only_a_run_of_the_same_job(terminal, first_options, texts, options, is_replaced):
     killed = kill(terminal, *workflow(terminal, EACH), *first_options)
     terminal.run(*workflow(terminal, EACH, texts=texts), *options)
@@ -101,6 +105,7 @@ def test_the_same_definition_replaces_only_a_run_of_the_same_job(terminal, first
 
 
 @pytest.mark.parametrize("terminal", ["sqlite", pytest.param("postgres", marks=pytest.mark.exhaustive)], indirect=True)
+@pytest.mark.regression
 def test_a_correction_on_a_service_pauses_the_killed_run_but_not_a_queued_one(terminal):
     killed = kill(terminal, *workflow(terminal, EACH))
     with terminal.client() as client:
@@ -113,6 +118,7 @@ def test_a_correction_on_a_service_pauses_the_killed_run_but_not_a_queued_one(te
     assert (status(terminal, killed).interrupted, status(terminal, queued).state) == (True, "running")
 
 
+@pytest.mark.regression
 def test_a_command_that_names_a_service_by_its_url_says_how_to_cancel_the_killed_run(terminal):
     killed = kill(terminal, *workflow(terminal, EACH))
     declare(terminal.folder, "large")
@@ -123,6 +129,7 @@ def test_a_command_that_names_a_service_by_its_url_says_how_to_cancel_the_killed
 
 
 @pytest.mark.parametrize("options", [(), ("--detach",)])
+@pytest.mark.regression
 def test_a_correction_leaves_the_run_of_a_living_command_alone(terminal, options):
     owner = terminal.start(*workflow(terminal, EACH, texts=["HOLD"]))
     until(lambda: terminal.bought)
@@ -134,6 +141,7 @@ def test_a_correction_leaves_the_run_of_a_living_command_alone(terminal, options
     owner.end()
 
 
+@pytest.mark.regression
 def test_a_corrected_batch_pauses_the_killed_one(terminal):
     terminal.stopped_at_call(1, signal.SIGKILL, *batch(terminal))
     with buying_no_old_text(terminal):
@@ -142,6 +150,7 @@ def test_a_corrected_batch_pauses_the_killed_one(terminal):
             terminal.run(*batch(terminal, ["last"], "last.jsonl"))
 
 
+@pytest.mark.regression
 def test_show_says_that_a_scheduler_continues_a_killed_run_and_how_to_cancel_it(terminal):
     killed = kill(terminal, *workflow(terminal, EACH))
     assert f"wsaios workflow cancel {killed}" in terminal.run("workflow", "show", killed).err

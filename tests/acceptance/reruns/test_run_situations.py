@@ -178,6 +178,7 @@ def job(tmp_path):
 
 
 @pytest.mark.parametrize("earlier, changes, outcome, answers", situations())
+@pytest.mark.regression
 def test_a_command_treats_an_earlier_run_as_the_reference_says(job, earlier, changes, outcome, answers):
     EARLIER[earlier](job)
     (first,) = job.client.runs()
@@ -200,6 +201,7 @@ def test_a_command_treats_an_earlier_run_as_the_reference_says(job, earlier, cha
     assert len((job.terminal.folder / "tidied").read_text().split()) == runs
 
 
+@pytest.mark.critical
 def test_a_failed_run_names_the_option_with_which_a_corrected_input_pays_nothing(job):
     assert "`reuse: true`" in job.fail().err
     job.top = {"reuse": True}
@@ -208,6 +210,7 @@ def test_a_failed_run_names_the_option_with_which_a_corrected_input_pays_nothing
     assert job.terminal.bought == ["topic", "row", "draft"]
 
 
+@pytest.mark.regression
 def test_a_correction_that_fails_too_does_not_pass_its_draft_to_later_nights(job):
     job.fail()
     job.change_definition()
@@ -217,6 +220,7 @@ def test_a_correction_that_fails_too_does_not_pass_its_draft_to_later_nights(job
     assert job.terminal.bought == ["topic", "row", "draft", "draft"]
 
 
+@pytest.mark.regression
 def test_a_child_workflow_of_a_failed_night_passes_on_only_its_rows(job):
     job.write("rejected", "")
     job.terminal.run("workflow", "publish", job.words()[2])
@@ -227,6 +231,7 @@ def test_a_child_workflow_of_a_failed_night_passes_on_only_its_rows(job):
     assert job.terminal.bought == ["topic", "row", "draft", "draft"]
 
 
+@pytest.mark.regression
 def test_a_run_without_a_record_counts_as_unchanged(job):
     job.write("rejected", "")
     run = job.client.run_workflow(job.terminal.folder / job.words()[2], input={"day": job.day})
@@ -235,6 +240,7 @@ def test_a_run_without_a_record_counts_as_unchanged(job):
     assert "the same command has failed before" in job.terminal.run(*job.words()).err
 
 
+@pytest.mark.regression
 def test_the_advice_on_an_edited_file_runs_its_step_again_and_pays_for_no_other(job):
     job.write("exports.py", "from tidying import tidy\n")
     steps = [

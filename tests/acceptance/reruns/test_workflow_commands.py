@@ -33,6 +33,7 @@ def bought_by(terminal, *words, status=0):
     return sorted(terminal.bought[before:]), command.out + command.err
 
 
+@pytest.mark.critical
 def test_a_corrected_command_pays_only_for_what_changed_and_an_unchanged_one_asks_again(left):
     assert bought_by(left, *workflow(left, EACH, BROKEN), status=1)[0] == TEXTS
     bought, said = bought_by(left, *workflow(left, EACH, BROKEN), status=1)
@@ -52,6 +53,7 @@ def test_two_steps_that_ask_the_same_do_not_share_an_earlier_answer(left):
     assert bought_by(left, *workflow(left, first, first | {"id": "second"}))[0] == ["a poem"]
 
 
+@pytest.mark.critical
 def test_reuse_at_the_top_covers_every_model_step_that_does_not_opt_out(left):
     own = {"id": "own", "model": "chat", "args": {"prompt": "own"}, "reuse": False}
     words = workflow(left, EACH, MENDED, own, reuse=True)
@@ -62,6 +64,7 @@ def test_reuse_at_the_top_covers_every_model_step_that_does_not_opt_out(left):
 
 
 @pytest.mark.parametrize("step", [EACH, {"id": "each", "model": "chat", "foreach": "input.texts", "prompt": "${item}"}])
+@pytest.mark.regression
 def test_a_run_after_a_success_says_that_it_pays_again_and_its_advice_works(left, step):
     advice = "add `reuse: true` at the top"
     assert advice not in bought_by(left, *workflow(left, step, MENDED))[1]
@@ -74,6 +77,7 @@ def test_a_run_after_a_success_says_that_it_pays_again_and_its_advice_works(left
 
 
 @pytest.mark.parametrize("presses", [1, 2])
+@pytest.mark.regression
 def test_ctrl_c_says_that_it_waits_for_running_calls(left, presses):
     command = left.start(*workflow(left, EACH, MENDED, texts=["HOLD"]))
     until(lambda: left.bought)
@@ -89,6 +93,7 @@ def test_ctrl_c_says_that_it_waits_for_running_calls(left, presses):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
+@pytest.mark.regression
 def test_a_run_that_fresh_has_replaced_is_not_continued(left, number):
     words = workflow(left, EACH, MENDED)
     left.stopped_at_call(4, number, *words)
@@ -96,6 +101,7 @@ def test_a_run_that_fresh_has_replaced_is_not_continued(left, number):
     assert bought_by(left, *words)[0] == ["last", *TEXTS]
 
 
+@pytest.mark.regression
 def test_the_advice_after_ctrl_c_pays_for_nothing_twice_and_writes_the_file(left):
     stopped = left.stopped_at_call(1, signal.SIGINT, *workflow(left, EACH), "--fresh", "--out", "out.csv")
     assert "repeat the command" not in stopped.err
@@ -105,6 +111,7 @@ def test_the_advice_after_ctrl_c_pays_for_nothing_twice_and_writes_the_file(left
     assert answer(TEXTS[-1]) in (left.folder / "out.csv").read_text()
 
 
+@pytest.mark.regression
 def test_an_interrupted_retry_continues_when_it_is_repeated(left):
     check = {"id": "check", "handler": "os.path:getsize", "args": {"filename": "ready"}, "max_attempts": 1}
     run = left.run(*workflow(left, check, EACH | {"depends_on": ["check"]}), "--json", status=1).json["run"]["id"]
@@ -115,6 +122,7 @@ def test_an_interrupted_retry_continues_when_it_is_repeated(left):
     assert sorted(left.bought) == TEXTS
 
 
+@pytest.mark.regression
 def test_a_file_that_another_run_has_written_meanwhile_is_backed_up(left):
     slow = left.start(*workflow(left, EACH, texts=["HOLD"], name="slow"), "--out", "out.csv")
     until(lambda: left.bought)
@@ -131,6 +139,7 @@ def test_one_failed_element_is_counted_alone(left):
     assert "on_failure: continue" in command.err
 
 
+@pytest.mark.critical
 def test_a_cap_that_could_not_count_is_not_added(left):
     (left.folder / "wsaios.toml").write_text('[models.chat]\nmodel = "small"\nrunning = 1\n')
     left.stopped_at_call(1, signal.SIGINT, *workflow(left, EACH))
@@ -140,6 +149,7 @@ def test_a_cap_that_could_not_count_is_not_added(left):
     assert sorted(left.bought) == TEXTS
 
 
+@pytest.mark.regression
 def test_a_command_that_is_refused_has_started_no_queued_work(left):
     words = workflow(left, EACH)
     with left.client() as client:
@@ -160,6 +170,7 @@ def test_a_service_names_interrupted_work_and_continues_it_when_told(left, kind)
     assert sorted(left.bought) == TEXTS
 
 
+@pytest.mark.regression
 def test_a_higher_cap_continues_a_run_on_a_service_that_is_named_by_its_url(left):
     left.environment["WSAIOS_API_KEY"] = ADMIN_KEY
     with left.serving() as service:
@@ -169,6 +180,7 @@ def test_a_higher_cap_continues_a_run_on_a_service_that_is_named_by_its_url(left
     assert sorted(left.bought) == TEXTS
 
 
+@pytest.mark.regression
 def test_sigterm_records_no_pause(left):
     assert left.stopped_at_call(1, signal.SIGTERM, *workflow(left, EACH)).process.returncode == -signal.SIGTERM
     with left.serving(), left.client() as client:
@@ -184,6 +196,7 @@ def test_pausing_an_interrupted_batch_keeps_its_command_from_resuming_it(left):
     assert (bought, "wsaios batch resume" in said) == ([], True)
 
 
+@pytest.mark.critical
 def test_a_killed_run_waits_for_its_model_and_a_summary_says_when_two_were_mixed(left):
     words = workflow(left, EACH)
     left.stopped_at_call(4, signal.SIGKILL, *words)
@@ -209,6 +222,7 @@ def test_ctrl_c_on_a_command_that_only_watches_leaves_the_run_going(left):
     owner.end()
 
 
+@pytest.mark.critical
 def test_a_corrected_workflow_reuses_the_answers_of_its_child(left):
     left.run("workflow", "publish", workflow(left, EACH, name="child")[2])
     child = {"id": "each", "workflow": "child", "args": {"texts": "${input.texts}"}}

@@ -46,6 +46,7 @@ async def test_run_returns_when_somebody_else_stops_the_scheduler(url: str, wher
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["coroutine", "gather", "thread", "batched", "handed_over"])
 @pytest.mark.sample(4)
+@pytest.mark.critical
 async def test_a_handler_that_ends_its_scheduler_is_not_left_for_the_next_one(url: str, kind: str) -> None:
     async def coroutine() -> None:
         with pytest.raises(NotPossible, match="running the calling handler"):
@@ -146,6 +147,7 @@ async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path)
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_stuck_takeover_does_not_block_shutdown(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -185,6 +187,7 @@ async def test_work_that_waits_does_not_begin_after_a_stop_during_the_start(url:
 
 @pytest.mark.parametrize("verb", ["start", "run", "__aenter__"])
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch: pytest.MonkeyPatch, verb: str) -> None:
     async def stuck(self: Ownership) -> None:
         await goes_on.wait()
@@ -207,6 +210,7 @@ async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.regression
 async def test_a_signal_ends_a_run_whose_start_is_stuck_behind_a_lock(
     postgres: PostgresServer, tmp_path: Path, number: signal.Signals
 ) -> None:
@@ -250,6 +254,7 @@ def test_a_sigterm_while_the_with_block_exits_does_not_cut_the_stop_short(tmp_pa
 )
 @pytest.mark.slow
 @pytest.mark.sample(4)
+@pytest.mark.critical
 def test_a_signal_stops_every_scheduler_of_the_process(
     tmp_path: Path, ways: str, number: signal.Signals, status: int
 ) -> None:

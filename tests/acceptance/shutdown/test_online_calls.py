@@ -61,6 +61,7 @@ def begin_to_stop(server):
     until(is_closed)
 
 
+@pytest.mark.regression
 def test_calls_that_outlast_the_drain_time_get_errors_in_the_format_of_their_api(tmp_path):
     import openai  # noqa: PLC0415  # slow to import
 
@@ -194,6 +195,7 @@ def restart_server(number, leaving, staying, *, is_owner, deployment, gates, poo
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.regression
 def test_a_rolling_restart_loses_no_answer_and_usage_equals_the_bill(tmp_path, postgres):
     gates = Gates(*(f"{kind}-{number}" for kind in ("own", "other", "queued") for number in range(3)))
     rows = [f"queued-{number} row {row}" for number in range(3) for row in range(ROWS_PER_GATE)]

@@ -24,6 +24,7 @@ AS_MODULE = (sys.executable, "-m", "tests.acceptance.shutdown.process_program")
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name, members", [("idle", 2), ("wait", 2), ("seize", 2), ("bear", 3)])
+@pytest.mark.critical
 def test_a_killed_scheduler_leaves_no_worker_behind(tmp_path: Path, name: str, members: int) -> None:
     with started([*AS_FILE, str(tmp_path), name], tmp_path, ROOT) as serving:
         serving.serving()
@@ -35,6 +36,7 @@ def test_a_killed_scheduler_leaves_no_worker_behind(tmp_path: Path, name: str, m
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_a_killed_scheduler_loses_no_prefetched_call(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "tests.acceptance.shutdown.short_program", str(tmp_path)]
     with started(command, tmp_path, ROOT) as serving:
@@ -149,6 +151,7 @@ part = functools.partial(Model.predict, model)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["model.predict", "decorated", "part"])
+@pytest.mark.regression
 def test_a_worker_finds_a_handler_by_the_name_that_the_command_was_given(tmp_path: Path, name: str) -> None:
     folder = Folder(tmp_path)
     folder.write("nameless.py", NAMELESS)
@@ -169,6 +172,7 @@ def test_work_runs_its_handlers_in_the_lane_that_it_is_given(tmp_path: Path) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_names_of_files_need_not_be_text(tmp_path: Path) -> None:
     odd = os.fsdecode(b"caf\xe9")
     folder = tmp_path / odd

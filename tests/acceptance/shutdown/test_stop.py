@@ -115,6 +115,7 @@ def test_a_sigint_during_the_stop_exits_at_once(tmp_path: Path, number: signal.S
 
 @pytest.mark.slow
 @BOTH
+@pytest.mark.regression
 def test_a_coroutine_that_cannot_be_cancelled_does_not_keep_the_process(tmp_path: Path, number: signal.Signals) -> None:
     with started(program(tmp_path, 0.2, "stubborn"), tmp_path) as serving:
         serving.serving()

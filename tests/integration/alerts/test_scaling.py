@@ -86,6 +86,7 @@ async def test_a_command_scales_celery_workers_from_none_and_the_next_leader_sca
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_lane_that_may_have_no_worker_wants_one_while_a_task_runs(site, celery):
     handler = "tests.integration.alerts.site:wait_for_file"
     scheduler = await site.open(celery.replace('["far"]', f'["{handler}"]'))

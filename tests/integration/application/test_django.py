@@ -68,6 +68,7 @@ def test_a_task_is_part_of_the_transaction_that_enqueues_it(postgres_database, t
     ]
 
 
+@pytest.mark.regression
 def test_an_async_task_does_not_fail_on_a_connection_that_was_dropped_while_idle(postgres_database, tmp_path):
     assert run(["dropped_connection.py"], postgres_database, tmp_path).stdout.split() == ["None", "1"]
 
@@ -80,6 +81,7 @@ def test_tasks_wait_for_a_connection_for_a_bounded_time(postgres, postgres_datab
     assert run(["few_connections.py"], limited, tmp_path).stdout.split() == [*["succeeded"] * 4, "OperationalError"]
 
 
+@pytest.mark.regression
 def test_a_project_may_have_its_own_backend_and_change_its_databases_while_it_runs(postgres_database, tmp_path):
     database = postgres_database | {"ENGINE": "own_backend"}
     assert run(["customer_databases.py"], database, tmp_path).stdout.splitlines() == ["postgres shop", "READY"]
@@ -93,6 +95,7 @@ def test_settings_that_keep_enqueue_out_of_a_transaction_are_warned_of(postgres_
     assert checked == ["[]", "{'wsaios.W001'} []"]
 
 
+@pytest.mark.regression
 def test_keep_slot_applies_to_the_tasks_of_its_own_backend(tmp_path):
     database = {"ENGINE": "django.db.backends.sqlite3", "NAME": str(tmp_path / "shop.db")}
     assert run(["kept_slots.py"], database, tmp_path).stdout.split() == ["True", "None"]

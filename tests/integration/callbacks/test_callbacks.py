@@ -206,6 +206,7 @@ async def test_without_a_secret_nothing_is_accepted_that_calls_back(site: Site, 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_a_callback_accepted_without_a_signing_secret_waits_for_one(
     site: Site, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:

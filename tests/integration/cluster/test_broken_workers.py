@@ -30,6 +30,7 @@ class Chat:
 """
 
 
+@pytest.mark.regression
 async def test_rows_avoid_a_broken_worker_and_the_operator_learns_of_it(cluster, capfd, monkeypatch):
     monkeypatch.setattr("wsaios.sdk.admin.health.downloaded", list)
     (cluster.away / "device.py").write_text(DEVICE)

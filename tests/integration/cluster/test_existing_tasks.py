@@ -144,6 +144,7 @@ async def test_attempts_that_timed_out_do_not_run_when_the_workers_return(team, 
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_tasks_own_retry_inherits_no_expiry_which_celery_5_2_could_not_send(scheduler):
     async with scheduler:
         assert await (await scheduler.submit("team.retry", timeout_s=600)).result() is None
@@ -151,6 +152,7 @@ async def test_a_tasks_own_retry_inherits_no_expiry_which_celery_5_2_could_not_s
 
 @pytest.mark.slow
 @pytest.mark.parametrize("worker_time", ["2999-01-01T00:00:00", "2999-01-01T00:00:00+08:00"])
+@pytest.mark.regression
 async def test_a_worker_whose_clock_is_ahead_costs_no_attempt(tmp_path, capfd, worker_time):
     import redis  # noqa: PLC0415
 

@@ -90,6 +90,7 @@ async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):
         assert (await nowhere.status()).state not in {"failed", "succeeded"}
 
 
+@pytest.mark.regression
 def test_the_server_loads_the_handlers_of_a_local_lane_as_workers_would(tmp_path):
     (tmp_path / "own.py").write_text("def size(text):\n    return len(text)\n")
     (tmp_path / "wsaios.toml").write_text(
@@ -101,6 +102,7 @@ def test_the_server_loads_the_handlers_of_a_local_lane_as_workers_would(tmp_path
         assert (task["result"], task["lane"]) == (3, "here")
 
 
+@pytest.mark.regression
 async def test_the_log_says_that_tasks_wait_for_a_worker(cluster):
     cluster.configure('handlers = ["jobs:shout"]\n')
     with Served(cluster.folder, "--ledger", cluster.ledger) as served:

@@ -108,6 +108,7 @@ def test_missed_heartbeats_count_neither_while_the_broker_hangs_nor_while_worker
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_running_calls_outlast_a_full_redis_and_a_sentinel_failover(start, tmp_path):
     old, old_client = start("--repl-diskless-sync-delay", "0")
     new, new_client = start()
@@ -142,6 +143,7 @@ async def test_running_calls_outlast_a_full_redis_and_a_sentinel_failover(start,
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_handler_can_wait_for_a_task_of_another_celery_application(start, tmp_path):
     server, _ = start()
     with Cluster(tmp_path, server.url, "remote") as cluster:

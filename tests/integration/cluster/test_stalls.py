@@ -39,6 +39,7 @@ def blocking_worker(cluster):
     return cluster.worker("--handler", "blocking:hold_lock", "--handler", "blocking:block_loop", "--slots", 2)
 
 
+@pytest.mark.regression
 async def test_a_blocked_worker_keeps_its_calls_but_a_frozen_one_is_lost(cluster):
     cluster.configure(missed=25)
     worker = blocking_worker(cluster)
@@ -65,6 +66,7 @@ async def test_a_blocked_worker_keeps_its_calls_but_a_frozen_one_is_lost(cluster
     await eventually(ended)
 
 
+@pytest.mark.regression
 async def test_a_worker_that_stays_blocked_is_killed(cluster):
     cluster.configure("max_stall_s = 6")
     worker = blocking_worker(cluster)
@@ -76,6 +78,7 @@ async def test_a_worker_that_stays_blocked_is_killed(cluster):
 
 
 @pytest.mark.parametrize("body, reason", [("raise MemoryError('full')", "MemoryError: full"), ("pass", "in a row")])
+@pytest.mark.regression
 def test_a_worker_whose_consumer_has_died_says_why_and_exits(cluster, body, reason):
     cluster.configure(missed=3)
     (cluster.away / "broken.py").write_text(BROKEN_CONSUMER.format(body=body))

@@ -71,6 +71,7 @@ def served(tmp_path_factory):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_client_leaves_a_server_that_hangs(served, monkeypatch):
     monkeypatch.setattr(failover, "_CHECK_EVERY_S", 0.1)
     monkeypatch.setattr(failover, "_SILENT_S", 1.5)
@@ -83,6 +84,7 @@ def test_a_client_leaves_a_server_that_hangs(served, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_a_client_skips_a_dead_address_and_its_locks_belong_to_its_tenant(served, refusing):
     urls = [f"http://{refusing}", served.url]
     keys = [ADMIN_KEY, served.new_key("acme", "submitter"), served.new_key("acme", "viewer")]

@@ -75,6 +75,7 @@ async def test_a_user_with_rights_to_only_its_prefix_logs_in_again_when_its_toke
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_a_client_certificate_is_presented(tmp_path, monkeypatch):
     server_context(tmp_path)
     with served_etcd(tmp_path, 1, certificates=tmp_path) as etcd:

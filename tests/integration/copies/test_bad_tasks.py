@@ -57,6 +57,7 @@ def wait_for_gate():
 """
 
 
+@pytest.mark.regression
 def test_only_the_task_that_kills_its_process_fails_as_poison(sqlite_site):
     start_copy(sqlite_site, app=APP)
     healthy = sqlite_site.client.submit("export")
@@ -66,6 +67,7 @@ def test_only_the_task_that_kills_its_process_fails_as_poison(sqlite_site):
     assert len(list(sqlite_site.folder.glob("death*"))) == 6
 
 
+@pytest.mark.regression
 def test_a_stalled_process_is_replaced_unless_a_call_in_any_lane_has_no_timeout(sqlite_site):
     site = sqlite_site
     copy = start_copy(site, app=APP)
@@ -96,6 +98,7 @@ def test_a_copy_is_not_ready_while_it_replaces_a_stalled_process(sqlite_site):
         until(lambda: http.get("/readyz").status_code == 200)
 
 
+@pytest.mark.regression
 def test_doctor_names_a_cancelled_thread_as_a_hint(sqlite_site):
     site = sqlite_site
     start_copy(site, app=APP)

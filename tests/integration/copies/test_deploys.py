@@ -36,6 +36,7 @@ def start(site, version):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_deploy_that_renames_a_parameter_and_drops_a_schedule(site):
     (site.folder / "billing.py").write_text(APPLICATION)
     client = site.client
@@ -77,6 +78,7 @@ def test_a_deploy_that_renames_a_parameter_and_drops_a_schedule(site):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_an_old_copy_that_takes_over_knows_the_handlers_of_a_new_one(sqlite_site):
     site = sqlite_site
     (site.folder / "billing.py").write_text(APPLICATION)
@@ -132,6 +134,7 @@ def test_enqueue_adds_no_option_for_a_subclass_that_overrides_submit(client_clas
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_enqueued_arguments_wait_on_postgres_for_a_worker_that_takes_them(postgres, tmp_path):
     def bill(account, currency="EUR"): ...
 

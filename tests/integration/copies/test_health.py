@@ -31,6 +31,7 @@ def wait_for_heartbeats(site, count):
 
 
 @pytest.mark.parametrize("held", ["key", "slot"])
+@pytest.mark.regression
 def test_an_overdue_thread_fails_the_health_check_only_when_a_task_waits_for_it(sqlite_site, held):
     site = sqlite_site
     start_copy(site, app=APP.replace("grace_s=0.01", "grace_s=60"))

@@ -258,6 +258,7 @@ def test_recent_failures_of_a_worker_leave_its_button_in_view(page):
 
 
 @pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+@pytest.mark.regression
 def test_workers_with_long_names_leave_their_buttons_in_view(page, chinese):
     worker = {"id": "ip-10-0-12-34.eu-central-1.compute.internal-18234-9f3a1c", "lane": "default,process,thread"}
     worker |= {"state": "active", "running": 112, "slots": 132, "cpu": 1, "memory": 1, "gpu": 1}
@@ -274,6 +275,7 @@ def test_workers_with_long_names_leave_their_buttons_in_view(page, chinese):
     assert not scrolls_sideways(page.locator("table"))
 
 
+@pytest.mark.critical
 def test_a_batch_pauses_at_its_cap_and_resumes_under_a_higher_one(page, key, tmp_path):
     (tmp_path / "in.csv").write_text("prompt\n" + "".join(f"row {n}\n" for n in range(5)))
     sign_in(page, key, "#/upload")
@@ -668,6 +670,7 @@ def test_images_are_attached_and_answers_that_were_cut_off_can_be_listed(page, k
     expect(page.locator(".rows tbody tr")).to_have_text([re.compile("^2b.gifA catsucceededcut off")])
 
 
+@pytest.mark.critical
 def test_a_viewer_sees_why_a_batch_is_held_but_not_what_it_asks(served, page, provider):
     tenant, provider.script = unique(), lambda _: error(503, "Overloaded")
     http = served.client(served.new_key(tenant, "operator"))
@@ -687,6 +690,7 @@ def test_a_viewer_sees_why_a_batch_is_held_but_not_what_it_asks(served, page, pr
     "role, offered",
     [("viewer", []), ("submitter", ["Cancel"]), ("operator", ["Cancel", "Save and resume"])],
 )
+@pytest.mark.regression
 def test_a_capped_batch_offers_only_what_the_key_may_do(served, page, provider, role, offered):
     provider.reset()
     key = served.new_key(unique(), role)
@@ -798,6 +802,7 @@ def test_a_late_approval_does_not_answer_the_next_question(served, page):
     expect(page.get_by_role("alert")).to_contain_text("no longer waits")
 
 
+@pytest.mark.critical
 def test_an_admin_creates_a_key_sees_its_tenants_usage_and_revokes_it(served, page):
     sign_in(page, ADMIN_KEY, "#/administration")
     page.get_by_label("Name").fill(HTML)

@@ -61,6 +61,7 @@ def run_cell(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_after_the_kernel_is_killed_map_repeats_only_the_calls_in_flight(tmp_path, monkeypatch):
     rows, answered, running = 200, 80, 32
     (tmp_path / "reviews.csv").write_text("review\n" + "".join(f"tea {number}\n" for number in range(rows)))
@@ -93,6 +94,7 @@ def test_after_the_kernel_is_killed_map_repeats_only_the_calls_in_flight(tmp_pat
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_every_cell_can_run_again(run_cell):
     run_cell(START)
     assert [run_cell(USE), run_cell(USE)] == ["42\n"] * 2

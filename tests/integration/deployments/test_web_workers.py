@@ -49,6 +49,7 @@ def wait_until_released(ledger, pid):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_second_worker_serves_through_the_first_and_survives_its_death(tmp_path):
     (program,) = (block.text for block in blocks(DOCS / "how-to" / "run-workers.md") if block.file == "web.py")
     (tmp_path / "web.py").write_text(program + WHO)

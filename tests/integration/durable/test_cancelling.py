@@ -165,6 +165,7 @@ async def test_a_parent_lends_its_key_while_it_waits_in_memory(scheduler):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_the_timeout_of_a_parent_stops_while_it_waits_in_memory(scheduler):
     starts = []
 

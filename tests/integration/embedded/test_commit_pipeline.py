@@ -114,6 +114,7 @@ async def test_effects_of_a_finished_commit_are_applied_although_the_next_step_f
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_rows_of_a_failed_commit_make_room(url: str) -> None:
     scheduler = Scheduler(url, limits=Limits(pending_rows=3), grace_s=1)
     async with scheduler:

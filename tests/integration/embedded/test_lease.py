@@ -53,6 +53,7 @@ async def test_an_idle_owner_prolongs_its_lease(scheduler: Scheduler) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_blocked_event_loop_keeps_its_ledger_for_a_while_and_is_named(
     scheduler: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -83,6 +83,7 @@ async def test_a_pause_holds_what_has_not_begun(url: str, what: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_stop_begins_nothing_more_and_what_had_not_begun_runs_later(url: str) -> None:
     mixed = Mixed()
     first = scheduler_of(url)
@@ -105,6 +106,7 @@ async def test_a_stop_begins_nothing_more_and_what_had_not_begun_runs_later(url:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_calls_under_a_limit_are_not_prefetched(url: str) -> None:
     mixed = Mixed()
     async with scheduler_of(url, limits=[Limit("handler:asks", rates={"requests": Rate(20, 0.5)})]) as scheduler:
@@ -125,6 +127,7 @@ async def test_calls_under_a_limit_are_not_prefetched(url: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_what_has_not_begun_is_never_overdue(url: str) -> None:
     mixed = Mixed()
     async with scheduler_of(url) as scheduler:

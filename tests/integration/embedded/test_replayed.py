@@ -131,6 +131,7 @@ async def test_micro_batches_replay_to_the_identical_calls(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_what_waited_for_its_time_or_for_other_tasks_had_its_place_meanwhile(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'run.db'}"
     scheduler = Scheduler(url, settings=Settings(lanes=(LaneSpec("default", 1),), policy="fcfs"))

@@ -59,6 +59,7 @@ def test_rows_that_were_not_read_whole_are_marked_also_when_they_are_reused(caps
     assert "reused: 6 rows" in summary
 
 
+@pytest.mark.regression
 def test_the_notes_on_a_workflow_step_blame_no_server_for_a_cut_row():
     async def notes():
         async with wsaios.Scheduler() as scheduler:
@@ -68,6 +69,7 @@ def test_the_notes_on_a_workflow_step_blame_no_server_for_a_cut_row():
     assert f"{MINILM} read only the first 256 tokens" in "\n".join(asyncio.run(notes()))
 
 
+@pytest.mark.regression
 def test_a_users_own_margin_column_gets_no_warning(capsys):
     rows = [{"text": "tea", "gross_margin": 0.2}]
     for _ in range(2):
@@ -147,12 +149,14 @@ async def test_a_service_learns_from_examples_and_marks_rows(request, server):
     assert 0 < english["margin"] < 1
 
 
+@pytest.mark.regression
 def test_the_tokens_of_labels_count_towards_the_first_row():
     model = MiniLmModel()
     row = ModelInput([{"role": "user", "content": "tea"}], {}, schema=label_schema({"food": "", "drink": ""}))
     assert [output.input_tokens for output in model.embed([row, row]) + model.embed([row])] == [9, 3, 3]
 
 
+@pytest.mark.regression
 async def test_a_mark_gives_a_task_no_usage():
     (row,) = await asyncio.to_thread(label, ["我忘记密码了"])
     assert row["prompt_warning"] == "unreadable"
@@ -177,12 +181,14 @@ def own_server(monkeypatch):
         (wsaios.compare, {"model": ["chat", MULTILINGUAL], "labels": ["positive", "negative"]}),
     ],
 )
+@pytest.mark.regression
 def test_a_server_keeps_its_model_with_the_name_of_the_multilingual_one(own_server, run, options, monkeypatch):
     monkeypatch.setenv("WSAIOS_MODELS", "no-downloads")
     run([{"text": "great"}], base_url=own_server.url, prompt="{text}", quiet=True, **options)
     assert [request.body["model"] for request in own_server.requests].count(MULTILINGUAL) == 1
 
 
+@pytest.mark.regression
 def test_the_downloaded_multilingual_model_can_be_compared_with_a_model_on_a_server(own_server):
     required_weights(MULTILINGUAL)
     options = {"base_url": own_server.url, "prompt": "{text}", "labels": ["positive", "negative"], "quiet": True}
@@ -192,6 +198,7 @@ def test_the_downloaded_multilingual_model_can_be_compared_with_a_model_on_a_ser
     assert own_server.requests[-1].body["model"] == MULTILINGUAL
 
 
+@pytest.mark.regression
 def test_a_declared_model_with_a_built_in_name_may_get_an_instruction(own_server, tmp_path, capsys):
     (tmp_path / "wsaios.toml").write_text(f'[models.{MULTILINGUAL}]\nbase_url = "{own_server.url}"\n')
     (row,) = label(["great"], model=MULTILINGUAL, prompt="Classify: {text}", labels=["positive", "negative"])

@@ -68,6 +68,7 @@ def command(capfd):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_a_trial_a_comparison_and_its_printed_command_pay_once_for_each_answer(command, calls):
     write(rows(400))
     command("batch", "run", *ASKED, "--model", "small", "--sample", "70", "--out", "trial.csv")
@@ -83,6 +84,7 @@ def test_a_trial_a_comparison_and_its_printed_command_pay_once_for_each_answer(c
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_prices_that_are_added_or_corrected_apply_to_the_earlier_answers(command, calls):
     Path("wsaios.toml").unlink()
     words = (*BIG_AND_SMALL, "--sample", "4", "--json")
@@ -95,6 +97,7 @@ def test_prices_that_are_added_or_corrected_apply_to_the_earlier_answers(command
 
 @pytest.mark.slow
 @pytest.mark.parametrize("data", ["copy.xlsx", pd.DataFrame(rows(60))], ids=["workbook", "frame"])
+@pytest.mark.regression
 def test_the_cost_is_known_if_the_answers_came_from_another_copy_of_the_input(command, calls, data):
     command("batch", "run", *ASKED, "--model", "small", "--sample", "4", "--out", "trial.csv")
     pd.DataFrame(rows(60)).to_excel("copy.xlsx", index=False)
@@ -156,6 +159,7 @@ def test_a_wrong_key_ends_a_comparison_with_the_same_status_as_a_batch(command, 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_one_cap_covers_all_candidates_and_repeats(command, calls):
     write(rows(400))
     assert "--max-cost is too low" in command(*BIG_AND_SMALL, "--max-cost", "0.1", status=75)

@@ -162,6 +162,7 @@ def counted(answer: str) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [{"reuse": False}, {"then": counted}], ids=["no reuse", "a later function"])
+@pytest.mark.regression
 def test_a_long_text_that_has_changed_is_not_shown_beside_the_earlier_answer(earlier_reader, provider, capfd, options):
     provider.script = lambda _: chat("fine")
     write({"in/changed.txt": LONG_TEXT + "two", "in/same.txt": LONG_TEXT})
@@ -175,6 +176,7 @@ def test_a_long_text_that_has_changed_is_not_shown_beside_the_earlier_answer(ear
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_long_text_that_has_changed_is_counted_among_those_asked_again(earlier_reader, provider, capfd):
     provider.script = lambda _: chat("fine")
     write({"in/changed.txt": LONG_TEXT + "two"})
@@ -186,6 +188,7 @@ def test_a_long_text_that_has_changed_is_counted_among_those_asked_again(earlier
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_long_text_is_not_paid_for_again_when_another_text_changes(earlier_reader, provider):
     provider.script = lambda _: chat("fine")
     write({"in/same.txt": LONG_TEXT})
@@ -197,6 +200,7 @@ def test_a_long_text_is_not_paid_for_again_when_another_text_changes(earlier_rea
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_long_text_is_not_paid_for_again_when_a_file_is_added(command, provider):
     provider.script = lambda _: chat("fine")
     write({"in/same.txt": LONG_TEXT})

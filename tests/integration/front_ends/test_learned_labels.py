@@ -13,6 +13,7 @@ ROWS = [{"text": f"{label_of(number)} row {number}", "colour": label_of(number)}
 OPTIONS = {"prompt": PROMPT, "labels": LABELS, "agreement": 0.8, "max_cost": 100}
 
 
+@pytest.mark.regression
 def test_map_learns_the_labels_and_a_repeated_call_pays_nothing(provider, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "wsaios.toml").write_text(CONFIG + '[models.vectors]\napi = "embeddings"\nprice = {input = 1}\n')
@@ -27,6 +28,7 @@ def test_map_learns_the_labels_and_a_repeated_call_pays_nothing(provider, tmp_pa
         assert asked.total() == len(asked) < 100
 
 
+@pytest.mark.regression
 async def test_the_built_in_model_of_a_service_is_free_under_a_cost_cap(request, server, provider):
     required_weights()
     provider.script, options = answer, OPTIONS | {"cheap_model": MINILM}

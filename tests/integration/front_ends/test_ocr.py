@@ -82,6 +82,7 @@ async def test_the_scheduler_that_owns_the_ledger_recognises_the_pages(monkeypat
     assert recognised() == [10, 20, 30, 40, 50]
 
 
+@pytest.mark.regression
 def test_a_command_recognises_its_pages_on_the_scheduler_of_another(provider):
     answered = Event()
 
@@ -99,6 +100,7 @@ def test_a_command_recognises_its_pages_on_the_scheduler_of_another(provider):
             answered.set()
 
 
+@pytest.mark.regression
 def test_a_function_gets_the_text_and_an_export_has_the_mark(command):
     rows = ask(model=None, prompt=None, handler=lambda **columns: sorted(columns))
     assert [(row["result"], row.get("prompt_warning")) for row in rows[:2]] == [
@@ -143,6 +145,7 @@ def test_a_page_without_text_fails_or_marks_its_row(command):
 
 
 @pytest.mark.parametrize("words", [RUN, FLOW])
+@pytest.mark.critical
 def test_a_newer_library_buys_no_answer_again_unless_asked(command, provider, monkeypatch, words):
     command(*words, "--ocr")
     swap_ocr_library(monkeypatch, "2", "sum")
@@ -182,6 +185,7 @@ def test_a_stopped_command_recognises_no_finished_page_again(stop):
     assert recognised()[:4] == [5, 10, 20, 30]
 
 
+@pytest.mark.critical
 def test_a_failed_page_stops_the_command_before_it_pays(provider, monkeypatch):
     monkeypatch.setattr(page_batches, "_PAGES_PER_BATCH", 2)
     write({"fail 20": ""})
@@ -224,12 +228,14 @@ def test_deleting_a_batch_says_that_its_pages_stay(command):
     assert recognised() == [10, 10, 20, 20, 30, 30]
 
 
+@pytest.mark.regression
 def test_a_photo_in_another_format_is_told_which_to_use():
     heic = b"\0\0\0\x18ftypheic\0\0\0\0mif1heic"
     write({"photos/a.HEIC": heic, "photos/b.avif": heic.replace(b"heic", b"avif"), "photos/renamed.jpg": heic})
     assert [row["error"].rpartition("; ")[2] for row in wsaios.map("photos", **OPTIONS)] == ["save it as JPEG"] * 3
 
 
+@pytest.mark.regression
 def test_a_service_refuses_the_option_even_if_no_file_is_a_scan(command, server, monkeypatch):
     Path("in/a.png").unlink()
     Path("in/c.tif").unlink()

@@ -40,6 +40,7 @@ def texts_of(rows):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ledger", ["sqlite", "postgres", "server"])
+@pytest.mark.regression
 def test_a_finished_batch_asks_again_only_with_reread(command, provider, monkeypatch, request, ledger):
     if ledger == "postgres":
         monkeypatch.setenv("WSAIOS_LEDGER", request.getfixturevalue("postgres").fresh())
@@ -230,6 +231,7 @@ def define(name, step, inputs=None):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", ["today", "0.7.0"])
+@pytest.mark.regression
 def test_a_workflow_keeps_its_texts_after_many_runs_on_other_files(command, provider, monkeypatch, release):
     define("flow", {"model": "chat", "foreach": "input.rows", "prompt": "{text}"})
     with storing_as(release):
@@ -242,6 +244,7 @@ def test_a_workflow_keeps_its_texts_after_many_runs_on_other_files(command, prov
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_child_workflow_keeps_the_texts_that_it_was_given(command, provider, monkeypatch):
     define("child", {"model": "chat", "args": {"prompt": "${input.text}"}}, {"text": {"type": "string"}})
     define("flow", {"workflow": "child", "foreach": "input.rows", "args": {"text": "${item.text}"}})
@@ -254,6 +257,7 @@ def test_a_child_workflow_keeps_the_texts_that_it_was_given(command, provider, m
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_function_keeps_its_texts_after_many_batches_of_other_files(monkeypatch):
     wsaios.map("in", handler=logged, quiet=True)
     for number in range(10):

@@ -82,6 +82,7 @@ def test_a_workflow_keeps_its_texts_under_new_names(command, provider, monkeypat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ledger", ["postgres", "server"])
+@pytest.mark.regression
 def test_both_commands_find_each_others_texts_on_other_ledgers(command, provider, monkeypatch, request, ledger):
     if ledger == "postgres":
         monkeypatch.setenv("WSAIOS_LEDGER", request.getfixturevalue("postgres").fresh())
@@ -127,6 +128,7 @@ def test_todays_text_is_used_once_it_has_an_answer(command, provider, monkeypatc
 
 @pytest.mark.slow
 @pytest.mark.parametrize("verb, bought", [("Read", OLD), ("Check", ["Check new a", "Check new b", *OLD])])
+@pytest.mark.regression
 def test_a_renamed_workflow_keeps_the_texts_of_its_children(command, provider, monkeypatch, verb, bought):
     text = {"type": "string"}
     ask = {"id": "ask", "model": "chat", "args": {"prompt": "${input.prompt}"}}

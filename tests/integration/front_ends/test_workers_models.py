@@ -28,6 +28,7 @@ def ask(*prompts):
     return asyncio.to_thread(wsaios.map, [{"prompt": each} for each in prompts], model="chat", quiet=True)
 
 
+@pytest.mark.regression
 async def test_workers_with_another_model_get_no_row(configure, provider):
     configure(".", '[models.chat]\nmodel = "small"\nsystem = "Be brief."\n')
     async with worker_here(configure("worker", '[models.chat]\nmodel = "large"\nsystem = "Be brief."\n')):
@@ -38,6 +39,7 @@ async def test_workers_with_another_model_get_no_row(configure, provider):
         assert [row["result"] for row in await ask("a")] == ["A"]
 
 
+@pytest.mark.regression
 async def test_answers_are_not_reused_after_a_change_that_only_the_workers_know(configure, provider):
     configure(".", "")
     for name, prompts in [("small", ["a"]), ("large", ["a", "b"])]:

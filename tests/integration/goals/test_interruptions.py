@@ -40,6 +40,7 @@ def prefers(model):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("action, length", [("ask", WINDOW + 20), ("ask_below", 10)])
+@pytest.mark.regression
 async def test_a_goal_keeps_its_best_setting_through_an_outage_and_a_restart(ledger, action, length):
     async with Scheduler(ledger) as scheduler:
         server = Server(scheduler)

@@ -33,6 +33,7 @@ class EveryLane:
         assert entity
         assert entity == scheduler.relations.entity(key)
 
+    @pytest.mark.critical
     async def test_feedback_reaches_only_the_goals_of_the_calls_tenant(self, scheduler, handler):
         key = new_key()
         options = {"metric": "feedback.rank", "strategies": [{"actions": ["double"], "params": {"number": 1}}]}
@@ -62,6 +63,7 @@ class EveryLane:
         numbers = [1, 2, HANDLERS.index(handler)]
         assert await run(scheduler, handler, "mapped", {"numbers": numbers}, tenant="own") == [2 * n for n in numbers]
 
+    @pytest.mark.regression
     async def test_subtasks_belong_to_their_parents_tenant_and_run_within_its_limit(self, scheduler, handler):
         for tenant in (new_key(), new_key()):
             await scheduler.limit(Limit(f"tenant:{tenant}", {"tasks": 1}))
@@ -81,6 +83,7 @@ class EveryLane:
     async def test_waiting_parents_do_not_count_towards_their_handlers_limit(self, scheduler):
         assert await (await scheduler.submit("countdown", {"depth": 4})).result(TIMEOUT_S) == 4
 
+    @pytest.mark.critical
     async def test_each_tenant_has_its_own_cached_answers(self, scheduler):
         async def answer(tenant):
             return await (await scheduler.submit("model/digest", {"prompt": "hi"}, tenant=tenant)).result(TIMEOUT_S)
@@ -93,6 +96,7 @@ class EveryLane:
 class OutsideTheScheduler:
     """For calls in another process than the scheduler's."""
 
+    @pytest.mark.critical
     async def test_a_call_stays_inside_its_tenant(self, scheduler, handler):
         task = await scheduler.submit("double", {"number": 1}, tenant="other")
         batch = await scheduler.submit_many("double", [{"number": 1}], tenant="other")
@@ -105,10 +109,12 @@ class OutsideTheScheduler:
     async def test_components_that_only_the_owner_has_are_refused(self, scheduler, handler):
         assert "only in the scheduler's process" in await run(scheduler, handler, "owner_only")
 
+    @pytest.mark.regression
     async def test_only_the_records_of_models_can_be_read(self, scheduler, handler):
         collections = ["model_cache", "response_ids", "write_receipts"]
         assert await run(scheduler, handler, "records", {"collections": collections}) == [None, None, "Forbidden"]
 
+    @pytest.mark.regression
     async def test_a_thread_without_the_calls_context_is_refused(self, scheduler, handler):
         key = new_key()
         assert await run(scheduler, handler, "from_threads", {"key": key}) == "NotPossible"

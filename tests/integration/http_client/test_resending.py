@@ -68,6 +68,7 @@ async def test_a_write_that_is_never_answered_is_unacknowledged(served):
             await client.submit("echo")
 
 
+@pytest.mark.critical
 async def test_waits_and_submissions_outlast_a_crash(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as free:
         arguments = (*APP, "--port", free.getsockname()[1])
@@ -98,6 +99,7 @@ async def test_a_standby_serves_clients(served):
             assert [await task.result() async for task in client.as_completed(batch)] == ["A"] * 3
 
 
+@pytest.mark.regression
 async def test_a_standby_on_postgres_serves_clients(tmp_path, postgres):
     arguments = (*APP, "--ledger", postgres.fresh())
     with Served(tmp_path, *arguments), Served(tmp_path, *arguments, env={"STANDBY": "1"}) as standby:

@@ -106,6 +106,7 @@ async def test_nothing_remains_of_a_batch_with_a_bad_row(
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_a_batch_whose_client_dies_is_never_seen_and_goes_after_a_day(
     postgres: PostgresServer, url: str, client: AsyncClient, owner: Owner
 ) -> None:
@@ -383,6 +384,7 @@ async def test_clients_whose_connections_are_cut_leave_everything_once(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_an_unreadable_row_is_named_and_blocks_no_other(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:

@@ -54,6 +54,7 @@ async def test_an_idle_client_keeps_no_table_locked(link, connection):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_server_that_stops_responding_delays_neither_the_timeout_nor_closing(link):
     pid = await link.ask(server_pid)
     os.kill(pid, signal.SIGSTOP)

@@ -32,6 +32,7 @@ async def scheduler(url: str) -> AsyncIterator[Scheduler]:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_key_in_an_open_transaction_blocks_only_submissions_with_that_key(
     connection: asyncpg.Connection, schema: str, scheduler: Scheduler
 ) -> None:
@@ -100,6 +101,7 @@ async def test_a_client_submits_other_work_while_it_waits_for_a_key(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_clients_that_want_the_same_keys_in_another_order_do_not_lock_each_other_out(
     url: str, scheduler: Scheduler, client: AsyncClient
 ) -> None:
@@ -130,6 +132,7 @@ async def test_pruning_does_not_wait_for_a_key_that_an_open_transaction_takes_an
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_work_with_a_key_does_not_wait_for_what_others_have_left(
     connection: asyncpg.Connection, schema: str, url: str
 ) -> None:

@@ -47,6 +47,7 @@ async def test_a_renamed_schema_is_refused_except_for_a_scheduler(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_scheduler_repairs_a_renamed_schema(
     postgres: PostgresServer, url: str, renamed: str, connection: asyncpg.Connection
 ) -> None:

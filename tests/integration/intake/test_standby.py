@@ -41,6 +41,7 @@ async def taken(scheduler: Scheduler, within_s: float = 20.0) -> float:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_an_owner_whose_process_is_not_visible_counts_as_alive_while_it_has_the_lock(
     postgres: PostgresServer, url: str, owner: Owner, client: AsyncClient
 ) -> None:
@@ -76,6 +77,7 @@ async def test_operations_of_a_standby_go_to_the_owner(owner: Owner, url: str) -
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_waiters_on_a_standby_get_an_error_when_it_stops(owner: Owner, url: str) -> None:
     scheduler = second(url)
     await scheduler.start()
@@ -89,6 +91,7 @@ async def test_waiters_on_a_standby_get_an_error_when_it_stops(owner: Owner, url
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_it_takes_over_at_once_when_the_owner_stops_or_dies(owner: Owner, url: str) -> None:
     scheduler = second(url)
     # The owner lacks this handler, so it cannot run the task if the delay ends before the kill.
@@ -152,6 +155,7 @@ async def test_a_scheduler_that_serves_no_clients_does_not_become_a_standby(owne
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_of_facts_that_both_have_changed_the_later_one_holds(url: str) -> None:
     first, scheduler = second(url), second(url)
     await first.start()
@@ -211,6 +215,7 @@ async def test_a_replaced_owner_stands_by_and_takes_over_again_when_that_one_is_
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_tasks_are_followed_on_each_once_when_an_owner_is_replaced_and_when_it_takes_over_again(
     postgres: PostgresServer, url: str
 ) -> None:

@@ -223,6 +223,7 @@ async def endless(_: IntakeReader) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("some, within_s", [(never, 0.01), (away, 3600.0), (endless, 3600.0)])
+@pytest.mark.regression
 async def test_an_intake_that_is_silent_or_away_or_endless_does_not_keep_work_from_starting(
     url: str, monkeypatch: pytest.MonkeyPatch, some: Callable[[IntakeReader], Awaitable[bool]], within_s: float
 ) -> None:

@@ -245,6 +245,7 @@ async def test_a_ledger_of_another_version_is_refused_and_the_transaction_contin
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_pool_is_refused_for_it_would_commit_elsewhere(
     postgres: PostgresServer, schema: str, owner: Owner
 ) -> None:
@@ -351,6 +352,7 @@ async def test_of_transactions_that_commit_together_few_notify(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_clients_together_notify_no_more_than_one_does(
     postgres: PostgresServer, url: str, schema: str, owner: Owner
 ) -> None:

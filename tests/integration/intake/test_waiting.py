@@ -51,6 +51,7 @@ async def test_a_client_waits_for_a_dead_owner_to_be_replaced(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_dead_owner_is_not_waited_for_beyond_the_clients_timeout(owner: Owner, url: str) -> None:
     await killed(owner, url)
     async with AsyncClient(url, retry_s=0.1) as client:
@@ -97,6 +98,7 @@ async def standby(owner: Owner, url: str, monkeypatch: pytest.MonkeyPatch) -> As
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +117,7 @@ async def test_a_result_is_waited_for_until_a_standby_has_taken_over(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_lane_is_paused_when_a_standby_has_taken_over(
     standby: Slow, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -138,6 +141,7 @@ async def refused(url: str, retry_s: float) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_standby_that_does_not_take_over_is_not_waited_for_beyond_the_clients_timeout(
     standby: Slow, url: str
 ) -> None:
@@ -145,6 +149,7 @@ async def test_a_standby_that_does_not_take_over_is_not_waited_for_beyond_the_cl
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_standby_that_was_drained_is_not_waited_for(standby: Slow, url: str) -> None:
     await standby.scheduler.drain()
     await standby.round()
@@ -152,6 +157,7 @@ async def test_a_standby_that_was_drained_is_not_waited_for(standby: Slow, url: 
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_standby_of_another_ledger_is_not_waited_for(standby: Slow, postgres: PostgresServer) -> None:
     await refused(postgres.fresh(), retry_s=3600)
 

@@ -36,6 +36,7 @@ def test_start_latest_skips_only_what_came_before_the_group(kafka, tmp_path):
         assert source.numbers(1) == [2]
 
 
+@pytest.mark.regression
 def test_start_latest_skips_an_oldest_record_that_cannot_be_decoded(kafka, tmp_path):
     source = Source(kafka, tmp_path, start="latest")
     builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, 1000)
@@ -51,6 +52,7 @@ def test_start_latest_skips_an_oldest_record_that_cannot_be_decoded(kafka, tmp_p
         assert source.numbers(1) == [1]
 
 
+@pytest.mark.regression
 def test_start_latest_also_holds_for_a_group_that_loses_its_offsets_while_it_is_read(kafka, tmp_path):
     source = Source(kafka, tmp_path, start="latest")
     source.send(("a", {"n": 0}))
@@ -70,6 +72,7 @@ def test_start_latest_also_holds_for_a_group_that_loses_its_offsets_while_it_is_
     assert "the broker no longer reports the group's offsets" in served.output
 
 
+@pytest.mark.regression
 def test_a_corrupt_batch_loses_no_record_of_another_partition(kafka, tmp_path):
     source = Source(kafka, tmp_path, partitions=16)
     batches = []
@@ -97,6 +100,7 @@ def test_records_that_retention_has_removed_are_named(kafka, tmp_path):
     assert "0 to 1" in served.output
 
 
+@pytest.mark.regression
 def test_an_offset_beyond_the_end_is_named_and_loses_no_record(kafka, tmp_path):
     source = Source(kafka, tmp_path)
     source.send(("a", {"n": 0}))

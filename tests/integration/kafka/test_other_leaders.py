@@ -11,6 +11,7 @@ from tests.polling import until
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.regression
 def test_doctor_forgets_the_problem_of_a_table_that_was_removed(kafka, tmp_path):
     source = Source(kafka, tmp_path)
     kafka.take_down()
@@ -23,6 +24,7 @@ def test_doctor_forgets_the_problem_of_a_table_that_was_removed(kafka, tmp_path)
     assert "[kafka.jobs]" not in report
 
 
+@pytest.mark.regression
 def test_work_warns_that_it_reads_no_topic(kafka, tmp_path):
     Source(kafka, tmp_path)
     log = tmp_path / "work.log"

@@ -73,6 +73,7 @@ def test_after_a_start_a_year_ahead_only_reading_works_until_the_repair(wsaios, 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("stops_within_a_cycle", [False, True])
+@pytest.mark.regression
 def test_a_goal_goes_on_after_the_repair(wsaios, stops_within_a_cycle):
     async def start(cycles, *, fails=False):
         calls, scheduler = asyncio.Queue(), Scheduler("wsaios.db")

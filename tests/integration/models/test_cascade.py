@@ -126,6 +126,7 @@ async def test_a_model_without_logprobs_stops_the_batch_which_can_be_replayed(sc
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_one_cap_bounds_both_models(scheduler, service):
     batch = await submit(scheduler, max_cost=0.2)
     await eventually(batch.status, lambda view: view.stopped)
@@ -162,6 +163,7 @@ async def test_a_row_that_always_fails_does_not_hold_up_the_others(scheduler, se
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_only_the_expensive_answers_are_reused_as_the_expensive_models(scheduler, service):
     view, _ = await finish(scheduler, await submit(scheduler))
     _, rows = await finish(scheduler, await submit(scheduler, cheap_model=None, agreement=None, reuse=True))
@@ -174,6 +176,7 @@ async def test_only_the_expensive_answers_are_reused_as_the_expensive_models(sch
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service):
     first, expected = await finish(scheduler, await submit(scheduler))
     service.requests.clear()
@@ -184,6 +187,7 @@ async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service)
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_the_pilot_of_an_abandoned_cascade_is_not_part_of_a_later_sample(scheduler, service):
     first, _ = await finish(scheduler, await submit(scheduler, rows=20, agreement=0.99))
     view, _ = await finish(scheduler, await submit(scheduler, reuse=True))

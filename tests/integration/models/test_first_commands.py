@@ -27,6 +27,7 @@ def wsaios(*words):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_a_sample_needs_no_results_file_and_its_answers_are_reused(service, tmp_path):
     first = wsaios(*RUN, "--sample", "2")
     assert (first.exit_code, first.stdout.count("TEA")) == (0, 2)
@@ -52,6 +53,7 @@ def test_a_plain_name_without_a_base_url_says_what_to_set(monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_wrong_setting_gets_only_the_advice_that_mends_it(service, tmp_path):
     (tmp_path / "in.csv").write_text("review\n" + "".join(f"tea {number}\n" for number in range(60)))
     service.script = lambda _: error(400, "invalid model ID")

@@ -53,6 +53,7 @@ async def test_the_classifier_answers_the_rows_that_it_is_sure_of(scheduler, ser
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_a_label_of_the_classifier_is_not_reused_as_the_models(scheduler, service):
     view, _ = await finish(scheduler, await submit(scheduler))
     _, rows = await finish(scheduler, await submit(scheduler, cheap_model=None, agreement=None, reuse=True))
@@ -60,6 +61,7 @@ async def test_a_label_of_the_classifier_is_not_reused_as_the_models(scheduler, 
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_earlier_answers_and_vectors_are_learned_from_and_not_paid_for_again(scheduler, service):
     await finish(scheduler, await submit(scheduler, rows=90, cheap_model=None, agreement=None))
     view, rows = await finish(scheduler, await submit(scheduler, reuse=True))
@@ -71,6 +73,7 @@ async def test_earlier_answers_and_vectors_are_learned_from_and_not_paid_for_aga
 
 @pytest.mark.slow
 @pytest.mark.parametrize("trial_rows", [0, 40])
+@pytest.mark.regression
 async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service, trial_rows):
     if trial_rows:
         await finish(scheduler, await submit(scheduler, rows=trial_rows, cheap_model=None, agreement=None))
@@ -87,6 +90,7 @@ async def test_the_same_requests_in_a_new_batch_cost_nothing(scheduler, service,
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_added_rows_keep_the_training_rows_and_every_answer_of_the_model(scheduler, service):
     first, _ = await finish(scheduler, await submit(scheduler))
     view, rows = await finish(scheduler, await submit(scheduler, rows=ROWS + 3, reuse=True))
@@ -140,6 +144,7 @@ async def test_a_small_batch_is_not_embedded(scheduler, service):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_vectors_that_cost_too_much_are_given_up_after_the_random_rows(service):
     service.script = answer
     async with scheduler_for(service, vector_price=1_000_000) as scheduler:

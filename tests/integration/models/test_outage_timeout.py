@@ -62,6 +62,7 @@ async def test_tasks_children_and_steps_wait_for_a_refused_key_and_say_so(provid
         assert await hints(url) == []
 
 
+@pytest.mark.regression
 async def test_a_functions_deadline_ends_the_wait_of_its_calls_unless_they_have_their_own(provider, tmp_path):
     scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
     scheduler.add_model("chat", base_url=provider.url, outage_timeout_s=600)
@@ -90,6 +91,7 @@ async def test_a_functions_deadline_ends_the_wait_of_its_calls_unless_they_have_
         assert await waiting.result(LIMIT_S) == "yes"
 
 
+@pytest.mark.regression
 async def test_a_call_of_a_model_without_the_setting_inherits_no_deadline(provider, tmp_path):
     scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
     scheduler.add_model("chat", base_url=provider.url)

@@ -265,6 +265,7 @@ def test_events_and_their_responses_are_valid_by_open_responses(http, claude, fi
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_agent_libraries_finish_three_tool_calls_with_thinking(server, claude):
     claude.reset()
     variables = {"NO_PROXY": "127.0.0.1", "no_proxy": "127.0.0.1", "OPENAI_BASE_URL": f"{server.url}/v1"}

@@ -176,6 +176,7 @@ def lose_the_leader_in_mid_stream(leader, standby, caller):
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.exhaustive)])
+@pytest.mark.regression
 def test_a_day_and_a_night(tmp_path, seed):
     rng = random.Random(seed)
     night = Event()

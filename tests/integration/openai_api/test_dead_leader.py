@@ -19,6 +19,7 @@ def chat(server, text, **options):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_only_the_chats_whose_callers_still_wait_are_sent_and_charged(tmp_path):
     with Provider() as provider, ThreadPoolExecutor(3) as pool:
         (tmp_path / "wsaios.toml").write_text(f'[models.chat]\nbase_url = "{provider.url}"\nrunning = 1\n')

@@ -72,6 +72,7 @@ def allocated_bytes(server):
     "tenant, prompt, status",
     [("acme", "great", 200), ("acme", "refuse", 400), ("acme", "drop", 502), ("poor", "great", 429)],
 )
+@pytest.mark.regression
 def test_answered_and_refused_requests_are_freed(server, tenant, prompt, status, path, stream):
     http, messages = server.client(server.new_key(tenant, "submitter")), [{"role": "user", "content": prompt + PADDING}]
     body = {"model": "m", "stream": stream, "input" if path == "responses" else "messages": messages}
@@ -81,6 +82,7 @@ def test_answered_and_refused_requests_are_freed(server, tenant, prompt, status,
     assert allocated_bytes(server) - before < REQUESTS / 2 * len(PADDING)
 
 
+@pytest.mark.regression
 def test_the_request_of_a_broken_stream_is_freed(server):
     body = {"model": "m", "stream": True, "messages": [{"role": "user", "content": "break" + PADDING}]}
     before = allocated_bytes(server)
@@ -90,6 +92,7 @@ def test_the_request_of_a_broken_stream_is_freed(server):
     assert allocated_bytes(server) - before < REQUESTS / 2 * len(PADDING)
 
 
+@pytest.mark.regression
 def test_the_request_of_a_caller_who_leaves_is_freed(server):
     body = json.dumps({"model": "m", "messages": [{"role": "user", "content": "hold" + PADDING}]})
     before = allocated_bytes(server)

@@ -408,6 +408,7 @@ def test_a_stream_without_an_answer_is_the_model_servers_failure(client, events)
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_standby_that_does_not_find_its_leader_collects_the_models_stream(tmp_path, provider, server):
     (tmp_path / "wsaios.toml").write_text(CONFIG.format(url=provider.url))
     with (

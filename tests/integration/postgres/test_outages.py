@@ -75,6 +75,7 @@ async def restarted(server: PostgresServer, how: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["restart", "recovery"])
+@pytest.mark.regression
 async def test_an_owner_has_one_lease_period_to_reconnect_after_an_outage(
     durable_postgres: PostgresServer, asked: list[str], how: str
 ) -> None:
@@ -96,6 +97,7 @@ async def test_an_owner_has_one_lease_period_to_reconnect_after_an_outage(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgres: PostgresServer) -> None:
     url = durable_postgres.fresh()
     with closing(PostgresLedger(url)) as first, closing(PostgresLedger(url, lease_s=1)) as second:
@@ -107,6 +109,7 @@ async def test_an_owner_that_does_not_come_back_is_replaced_then(durable_postgre
 
 @pytest.mark.slow
 @pytest.mark.parametrize("how", ["refused", "held_up"])
+@pytest.mark.regression
 async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
     postgres: PostgresServer, asked: list[str], how: str
 ) -> None:
@@ -134,6 +137,7 @@ async def test_a_standby_that_was_cut_off_too_gives_the_owner_a_lease(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_what_runs_continues_over_an_outage_that_is_longer_than_the_lease(
     durable_postgres: PostgresServer,
 ) -> None:

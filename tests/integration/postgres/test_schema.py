@@ -96,6 +96,7 @@ def test_a_limit_makes_its_ledger_on_both_databases(postgres: PostgresServer, tm
 
 @pytest.mark.slow
 @pytest.mark.parametrize("verb", LOOKS, ids=" ".join)
+@pytest.mark.regression
 async def test_both_databases_give_the_same_json_error_for_an_older_schema(
     postgres: PostgresServer, tmp_path: Path, verb: tuple[str, ...]
 ) -> None:
@@ -228,6 +229,7 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_standby_of_a_newer_version_takes_over_when_the_older_owner_stops(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,6 +42,7 @@ def test_a_successor_that_has_not_written_its_name_yet_is_left_alone(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_successor_that_freezes_before_it_has_written_its_name_is_replaced(postgres: PostgresServer) -> None:
     url = postgres.fresh()
     with closing(PostgresLedger(url)) as stopped:
@@ -58,6 +59,7 @@ def test_a_successor_that_freezes_before_it_has_written_its_name_is_replaced(pos
 
 @pytest.mark.slow
 @pytest.mark.parametrize("making", [False, True])
+@pytest.mark.regression
 def test_a_first_owner_that_freezes_before_the_schema_exists_is_replaced(
     postgres: PostgresServer, making: bool
 ) -> None:

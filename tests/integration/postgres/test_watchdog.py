@@ -129,6 +129,7 @@ async def test_a_client_waits_for_a_server_that_cannot_be_asked_only_so_long(url
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("_short_timeouts")
+@pytest.mark.regression
 async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
     url: str, proxy: FaultProxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -143,6 +144,7 @@ async def test_the_time_for_an_answer_runs_only_while_no_byte_moves(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("then", [None, Fault(black_hole=True)], ids=["moves", "stalls"])
+@pytest.mark.regression
 def test_an_owner_keeps_the_ledger_while_a_commit_longer_than_the_lease_makes_progress(
     postgres: PostgresServer, url: str, proxy: FaultProxy, then: Fault | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -31,6 +31,7 @@ def act_as(user: str):
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_task_sees_the_variables_of_imports_but_not_those_of_the_task_before(tmp_path):
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": 1}) as scheduler:
         scheduler.add_handler("act_as", act_as, lane="process")
@@ -59,6 +60,7 @@ decimal.getcontext().prec = 50
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_what_an_import_inside_a_task_sets_reaches_later_tasks(tmp_path):
     (tmp_path / "late_settings.py").write_text(LATE_SETTINGS)
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": 1}) as scheduler:
@@ -103,6 +105,7 @@ decimal.getcontext().traps[decimal.FloatOperation] = True
         ("and restore the rounding", [28, "ROUND_HALF_EVEN", True]),
     ],
 )
+@pytest.mark.regression
 async def test_later_tasks_get_the_decimal_settings_of_an_import_but_not_those_of_a_task(tmp_path, caplog, how, later):
     (tmp_path / "money.py").write_text(MONEY)
     results = await results_of(tmp_path, import_money, [{"how": how, "folder": str(tmp_path)}] * 3)
@@ -111,6 +114,7 @@ async def test_later_tasks_get_the_decimal_settings_of_an_import_but_not_those_o
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_lane_warns_once_of_each_variable_that_only_the_first_call_sets(tmp_path, caplog):
     lane = LaneSpec("process", 1, "process", Processes(max_tasks=2))
     assert await results_of(tmp_path, use_loaded, [{}] * 4, lane) == [["loaded", 50], ["nobody", 28]] * 2
@@ -136,6 +140,7 @@ async def test_a_lost_time_zone_of_django_is_told_apart_from_its_cache_and_a_res
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_variables_that_every_call_sets_or_restores_get_no_warning(tmp_path, caplog):
     calls = [{"user": user} for user in ("alice", "", "nobody", "bob")]
     assert await results_of(tmp_path, set_in_every_call, calls) == ["0.33", None, "nobody", "bob"]
@@ -143,6 +148,7 @@ async def test_variables_that_every_call_sets_or_restores_get_no_warning(tmp_pat
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_decimal_context_that_an_import_sets_is_shared_after_another_import_changed_settings(tmp_path):
     (tmp_path / "money.py").write_text(MONEY)
     (tmp_path / "rates.py").write_text("import decimal; decimal.setcontext(decimal.Context(prec=12))")
@@ -162,6 +168,7 @@ raise MissingSetting("currency")
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_handler_can_catch_a_frozen_exception_that_an_import_raises(tmp_path):
     (tmp_path / "unconfigured.py").write_text(UNCONFIGURED)
     calls = [{"folder": str(tmp_path), "module": "unconfigured"}]

@@ -65,6 +65,7 @@ if __name__ == "__main__":
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_dropped_connections_are_replaced_and_expired_ones_are_closed_after_the_call(postgres, tmp_path):
     url = urlsplit(postgres.url())
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "CONN_MAX_AGE": None}

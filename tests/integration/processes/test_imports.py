@@ -51,6 +51,7 @@ async def failure(served: Running, name: str) -> Failure:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_an_import_that_does_not_end_fails_its_attempt_alone_and_in_words(modules: Modules) -> None:
     async with workers(slots=4, count=1, import_s=1.5) as served:
         served.handlers.add("endless", modules.function("endless_module", FOR_EVER), lane="pool")
@@ -68,6 +69,7 @@ async def test_an_import_that_does_not_end_fails_its_attempt_alone_and_in_words(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_call_longer_than_the_limit_of_imports_is_left_alone() -> None:
     async with workers(import_s=1.0) as served:
         served.handlers.add("sleep", handlers.sleep, lane="pool")
@@ -94,6 +96,7 @@ async def test_a_worker_that_stayed_while_another_imported_ends_when_that_is_ove
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_an_import_that_does_not_end_ends_its_task(modules: Modules, tmp_path: Path) -> None:
     lanes = {"process": LaneSpec("process", 1, "process", Processes(import_s=1.0))}
     served = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes=lanes)

@@ -75,6 +75,7 @@ def written(folder: Path, top: str = "", main: str = "", call: str = "") -> dict
     ],
 )
 @pytest.mark.sample(4)
+@pytest.mark.critical
 def test_a_line_is_written_once_to_each_place_and_kept_with_its_task(
     tmp_path: Path, where: dict[str, str], places: list[str]
 ) -> None:
@@ -82,11 +83,13 @@ def test_a_line_is_written_once_to_each_place_and_kept_with_its_task(
     assert counts == {"stderr": 0} | dict.fromkeys([*places, "kept"], 2)
 
 
+@pytest.mark.regression
 def test_a_line_that_an_import_logs_is_written_once_for_each_process(tmp_path: Path) -> None:
     lines = written(tmp_path, top=f"{FILE}; log.warning('imported by %s', __name__)")["log"].splitlines()
     assert lines == ["imported by __main__", "imported by __mp_main__", "the clue", "the clue"]
 
 
+@pytest.mark.regression
 def test_a_forked_process_which_can_hand_nothing_on_writes_with_the_handlers_that_it_has(tmp_path: Path) -> None:
     assert written(tmp_path, top=FORCE, call=FORKED)["log"].count("forked") == 2
 

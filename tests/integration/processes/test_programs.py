@@ -103,6 +103,7 @@ def logged(folder: Path, logger: str, imported: str = "", started: str = "", run
     ],
 )
 @pytest.mark.sample(2)
+@pytest.mark.critical
 def test_a_handler_of_logging_that_an_import_adds_gets_each_record_once(
     tmp_path: Path, logger: str, imported: str, names: list[str]
 ) -> None:
@@ -118,6 +119,7 @@ def test_the_logger_of_the_program_has_its_name_level_and_handlers(tmp_path: Pat
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_worker_is_started_as_the_program_was(tmp_path: Path) -> None:
     program, here = tmp_path / "program.py", tmp_path / "here"
     program.write_text(PROGRAM)
@@ -134,6 +136,7 @@ def test_a_worker_is_started_as_the_program_was(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_output_that_is_read_late_arrives_as_a_whole(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", "talk"]
@@ -146,6 +149,7 @@ def test_output_that_is_read_late_arrives_as_a_whole(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_unread_output_delays_neither_timeouts_nor_shutdown(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "program.py", "loud"]

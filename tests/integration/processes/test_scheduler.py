@@ -94,6 +94,7 @@ async def test_a_batched_handler_gets_its_rows_together(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_a_row_that_kills_its_worker_is_found_by_halves_and_the_others_succeed(tmp_path: Path) -> None:
     async with scheduler(tmp_path, "rows_die", batch_size=8) as served:
         batch = await served.submit_many("rows_die", ({"i": i} for i in range(16)))
@@ -107,6 +108,7 @@ async def test_a_row_that_kills_its_worker_is_found_by_halves_and_the_others_suc
     "how, slots, cause",
     [("segfault", 50, "died of SIGSEGV"), ("exit", 2, "ended with status 3"), ("kill", 2, "memory ran out")],
 )
+@pytest.mark.critical
 async def test_what_kills_three_workers_is_poison_and_no_neighbour_suffers(
     tmp_path: Path, how: str, slots: int, cause: str
 ) -> None:

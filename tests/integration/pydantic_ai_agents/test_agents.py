@@ -84,6 +84,7 @@ async def test_a_request_is_a_child_task_with_the_agents_tenant_priority_and_set
     assert [request.body[name] for name in ("model", "temperature", "top_k")] == ["small", 0.5, 3]
 
 
+@pytest.mark.critical
 async def test_max_cost_stops_an_agent_that_never_ends_even_with_a_fallback(scheduler, service):
     service.script = lambda _: tool_calls(("call_1", "again", {}))
     agent = agent_with(model=FallbackModel(ScheduledModel("chat"), TestModel()))
@@ -224,6 +225,7 @@ async def restarted(scheduler, agent, **options):
     return await scheduler.submit("agent"), results
 
 
+@pytest.mark.regression
 async def test_an_output_function_runs_once_and_its_result_keeps_its_type(scheduler, service):
     service.script = lambda _: tool_calls((f"c{len(service.requests)}", "final_result", {"day": len(service.requests)}))
     ran = []
@@ -239,6 +241,7 @@ async def test_an_output_function_runs_once_and_its_result_keeps_its_type(schedu
     assert (ran, [each.output for each in results]) == ([1, 2], [(date(2030, 1, 2), b"ticket")] * 2)
 
 
+@pytest.mark.regression
 async def test_the_usage_and_the_url_of_an_output_function_are_the_same_after_a_restart(scheduler, service):
     service.script = lambda _: tool_calls(("1", "final_result", {"day": 1}))
 
@@ -251,6 +254,7 @@ async def test_the_usage_and_the_url_of_an_output_function_are_the_same_after_a_
     assert [(each.usage.requests, each.output) for each in results] == [(2, HttpUrl("http://127.0.0.1/1"))] * 2
 
 
+@pytest.mark.regression
 async def test_an_output_that_cannot_be_stored_fails_only_a_restart(scheduler, service):
     service.script = lambda _: tool_calls(("1", "final_result", {"day": 1}))
     outputs = []
@@ -272,6 +276,7 @@ async def test_an_output_that_cannot_be_stored_fails_only_a_restart(scheduler, s
         await task.result(LIMIT_S)
 
 
+@pytest.mark.regression
 async def test_the_usage_of_delegated_agents_is_counted_after_a_restart(scheduler, service):
     service.script = calls_then_echo(("1", "delegate", {}), ("2", "delegate", {}))
     agent, inner = agent_with(), Agent(TestModel())
@@ -286,6 +291,7 @@ async def test_the_usage_of_delegated_agents_is_counted_after_a_restart(schedule
 
 
 @pytest.mark.parametrize("changes", [True, False])
+@pytest.mark.regression
 async def test_a_restart_fails_if_it_would_skip_a_tool_that_changed_deps(scheduler, service, changes):
     service.script = calls_then_echo(("1", "add", {}))
     agent = agent_with()
@@ -305,6 +311,7 @@ async def test_a_restart_fails_if_it_would_skip_a_tool_that_changed_deps(schedul
         await task.result(LIMIT_S)
 
 
+@pytest.mark.regression
 async def test_an_approval_inside_a_delegated_agent_suspends_the_task(scheduler, service):
     service.script = calls_then_echo(("1", "delegate", {}))
     agent, paid = agent_with(), []
@@ -323,6 +330,7 @@ async def test_an_approval_inside_a_delegated_agent_suspends_the_task(scheduler,
     assert (paid, len(service.requests)) == ([1], 2)
 
 
+@pytest.mark.regression
 async def test_a_retry_after_unusable_answers_asks_again_and_keeps_the_tool_calls(scheduler, service):
     answers = [("work", {}), *[("final_result", {"response": each}) for each in ("many", "lots", 7)]]
     service.script = lambda _: tool_calls((f"c{len(service.requests)}", *answers[len(service.requests) - 1]))
@@ -334,6 +342,7 @@ async def test_a_retry_after_unusable_answers_asks_again_and_keeps_the_tool_call
 
 
 @pytest.mark.parametrize("model", [TestModel, lambda: ScheduledModel("chat")])
+@pytest.mark.regression
 async def test_an_agent_without_durability_gets_a_warning(scheduler, model):
     with pytest.warns(UserWarning, match=r"add Durability\(\)"):
         await (await start(scheduler, Agent(model()))).result(LIMIT_S)

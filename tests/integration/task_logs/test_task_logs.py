@@ -183,6 +183,7 @@ async def test_the_command_shows_the_lines_until_their_task_is_pruned(scheduler,
 
 
 @pytest.mark.parametrize("kind", ["thread", pytest.param("process", marks=pytest.mark.slow)])
+@pytest.mark.regression
 async def test_configured_secrets_are_removed(tmp_path, monkeypatch, kind):
     monkeypatch.setenv("SHOP_LOGIN", secrets.token_hex(12))
     monkeypatch.setenv("SHOP_URL", f"redis://shop:{secrets.token_hex(8)}@db/0")

@@ -27,6 +27,7 @@ def submit_later():
 @pytest.mark.slow
 @pytest.mark.parametrize("start", ["atexit.register(submit)", "threading.Thread(target=submit_later).start()"])
 @pytest.mark.parametrize("early_import", ["from wsaios import Client", "import wsaios"])
+@pytest.mark.regression
 def test_a_client_submits_after_the_main_thread_has_ended(url, early_import, start):
     program = PROGRAM.format(early_import=early_import, start=start)
     done = subprocess.run([sys.executable, "-c", program, url], capture_output=True, text=True, timeout=60, check=True)

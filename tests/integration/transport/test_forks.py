@@ -110,6 +110,7 @@ async def test_a_forked_process_uses_an_asynchronous_client_and_no_scheduler(url
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_process_that_was_forked_beside_a_live_scheduler_never_opens_its_file(absent: Owner, url: str) -> None:
     told, tell = os.pipe()
     heard, answer = os.pipe()

@@ -74,6 +74,7 @@ def test_a_run_that_was_left_continues_by_its_id(shell: Shell) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_the_same_command_continues_with_a_run_that_was_left_and_paused(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     shell("pause", run_id)
@@ -86,6 +87,7 @@ def test_the_same_command_continues_with_a_run_that_was_left_and_paused(shell: S
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_run_that_was_left_can_be_cancelled(shell: Shell) -> None:
     run_id = shell("run", "flow.yaml", "--detach").split()[0]
     shell("cancel", run_id)
@@ -193,6 +195,7 @@ def test_versions_are_published_compared_and_taken_back(shell: Shell) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_of_two_commands_the_second_continues_when_the_first_was_the_scheduler(shell: Shell) -> None:
     (shell.folder / "slow.py").write_text(SLOW, encoding="utf-8")
     for name, more in (("one", ""), ("two", "- {id: b, handler: 'slow:after', args: {name: end}, depends_on: [a]}")):

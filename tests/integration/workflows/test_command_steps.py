@@ -243,6 +243,7 @@ async def test_the_log_of_a_failed_command_has_its_last_lines_without_secrets(sc
 
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["cancel", "stop", "timeout"])
+@pytest.mark.regression
 async def test_a_stopped_command_cleans_up_before_it_runs_again(scheduler, tmp_path, end):
     # The outer shell dies at once, and the clean-up takes longer than the grace period of a coroutine.
     (tmp_path / "backup.sh").write_text("""

@@ -216,6 +216,7 @@ def link_dangles(folder: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("replace", [made_again, moved_away, parent_moved_away, link_turned, link_dangles])
+@pytest.mark.regression
 async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
     tmp_path: Path, replace: Callable[[Path], None]
 ) -> None:
@@ -242,6 +243,7 @@ async def test_a_folder_in_the_place_of_the_one_that_was_watched_is_watched(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("instead", ["nothing", "a file"])
+@pytest.mark.regression
 async def test_a_folder_that_cannot_be_read_for_a_while_keeps_what_is_published_and_is_found_again(
     tmp_path: Path, instead: str
 ) -> None:

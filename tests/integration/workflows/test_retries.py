@@ -124,6 +124,7 @@ async def test_only_an_expression_makes_a_step_depend_on_a_changed_input(schedul
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_the_command_says_which_steps_it_keeps(tmp_path):
     def wsaios(*words):
         command = [sys.executable, "-m", "wsaios", "workflow", *words]

@@ -127,6 +127,7 @@ async def test_what_a_workflow_calls_is_imported_when_a_trigger_begins_its_run(
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_what_could_not_be_imported_is_tried_again_with_the_next_run(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

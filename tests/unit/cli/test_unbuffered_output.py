@@ -17,6 +17,7 @@ signal.setitimer(signal.ITIMER_REAL, 0)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("stream", ["stdout", "stderr"])
+@pytest.mark.regression
 def test_unbuffered_output_is_whole_when_a_signal_interrupts_the_write(stream):
     environment = os.environ | {"PYTHONUNBUFFERED": "1"}
     done = subprocess.run([sys.executable, "-c", PROGRAM, stream], env=environment, capture_output=True, check=True)

@@ -148,6 +148,7 @@ def test_a_recursive_schema_is_asked_for_in_words():
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_the_rules_agree_with_the_profiles_of_pydantic_ai():
     from pydantic_ai.profiles.anthropic import anthropic_model_profile  # noqa: PLC0415  # slow to import
 

@@ -5,6 +5,7 @@ import socket
 import ssl
 
 import pytest
+import trustme
 
 from wsaios.server.http_connections import HttpConnections, Tls
 
@@ -61,7 +62,7 @@ async def burst(app, tls, context):
 def test_a_burst_of_callers_is_answered_in_a_few_turns_and_a_stop_leaves_no_socket_open(tmp_path, scheme):
     tls = context = None
     if scheme == "https":
-        authority = pytest.importorskip("trustme").CA()
+        authority = trustme.CA()
         authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(tmp_path / "both.pem")
         tls = Tls(str(tmp_path / "both.pem"))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -78,6 +78,7 @@ def folder(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_a_file_that_crashes_the_parser_fails_alone(folder, monkeypatch):
     monkeypatch.setattr(reader_process, "_START", CRASHING)
     table, _ = loaded(folder, "text")
@@ -112,6 +113,7 @@ def test_a_program_that_embeds_python_or_forbids_processes_reads_here(tmp_path, 
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_a_process_that_would_import_other_libraries_is_not_used(tmp_path, monkeypatch):
     (tmp_path / "pypdf.py").write_text("raise ValueError('another version')")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))

@@ -36,6 +36,7 @@ async def test_a_submitted_task_runs_in_the_owner_and_its_result_comes_back(owne
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_an_asynchronous_client_serves_one_event_loop(owner: Owner, client: AsyncClient) -> None:
     assert await (await client.submit("echo", {"value": 1})).result(timeout_s=20) == 1
     with pytest.raises(NotPossible, match=r"in use on another event loop; create one in each asyncio\.run"):
@@ -89,6 +90,7 @@ async def test_times_that_could_not_be_shown_are_refused(owner: Owner, client: A
     assert (await (await client.submit("echo", {}, run_at=far)).status()).due_at == far
 
 
+@pytest.mark.critical
 async def test_a_reason_with_a_nul_is_refused(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("echo", {}, delay_s=3600)
     for target in ("all", "lane:default", task.id):
@@ -180,6 +182,7 @@ async def test_limits_are_set_in_the_owner_and_hold_there(owner: Owner, client: 
     await tasks[2].result(timeout_s=20)
 
 
+@pytest.mark.critical
 async def test_waiters_get_an_error_when_the_client_is_closed(owner: Owner, url: str) -> None:
     client = AsyncClient(url)
     ended, later = await client.submit("echo", {}), await client.submit("echo", {}, delay_s=3600)
@@ -216,6 +219,7 @@ def test_waiting_threads_get_an_error_when_the_client_is_closed(owner: Owner, ur
     assert [(type(each), str(each)) for each in told] == [(InvalidInput, "client: it is closed; create a new one")] * 5
 
 
+@pytest.mark.critical
 async def test_texts_of_any_length_are_taken_or_refused_by_their_name(owner: Owner, client: AsyncClient) -> None:
     text = "why " * 1000
     assert await client.publish({"name": "w", "steps": [{"id": "a", "handler": "echo"}]}, note=text, who=text) == 1

@@ -205,6 +205,7 @@ async def test_it_works_inside_an_event_loop_and_says_what_to_do_beside_a_schedu
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 async def test_a_scheduler_runs_a_given_function_in_the_given_lane():
     async with wsaios.Scheduler() as scheduler:
         out = await scheduler.map([{"s": "a b"}], handler=string.capwords, lane="process", quiet=True)

@@ -7,6 +7,7 @@ from wsaios.cli.root import app
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_default_quanta_are_lengthened_for_long_requests_and_the_note_reproduces_the_result(tmp_path):
     trace = tmp_path / "trace.csv"
     trace.write_text("arrival,service\n" + "0,1000\n" * 33, encoding="utf-8")

@@ -143,6 +143,7 @@ def day_of_change(zone: str, year: int, which: int) -> datetime:
 )
 @example("Europe/Berlin", 2027, 1, ("*/30", "2"), False, 300)
 @example("Europe/Berlin", 2027, 1, ("*/30", "2"), False, 0)
+@pytest.mark.regression
 def test_a_day_on_which_the_clock_changes_is_the_same_from_far_away(
     zone: str, year: int, which: int, times: tuple[str, str], next_day: bool, days_before: int
 ) -> None:

@@ -54,6 +54,7 @@ def test_transparency_becomes_white_and_16_bits_keep_their_contrast(pillow, rend
     assert rendered(deep, "a.tif").getextrema() == pytest.approx((25, 255), abs=2)
 
 
+@pytest.mark.regression
 def test_transparency_becomes_black_behind_white_letters(pillow, rendered):
     image = pillow.new("RGBA", (32, 16))
     image.paste("white", (0, 0, 16, 16))

@@ -74,6 +74,7 @@ class Day:
 @pytest.mark.slow
 @given(st.integers(0, 1 << 30), st.booleans())
 @settings(max_examples=60, deadline=None)
+@pytest.mark.regression
 def test_a_large_task_starts_when_it_was_promised_or_when_what_ran_then_has_ended(seed: int, honest: bool) -> None:
     day, injector = Day(seed, honest=honest), Random(seed + 1)
     promised_us: int | None = None

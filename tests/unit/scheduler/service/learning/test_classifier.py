@@ -4,6 +4,7 @@ import pytest
 
 
 @pytest.mark.slow
+@pytest.mark.regression
 def test_many_labels_in_few_rows_cause_no_warning(recwarn):
     from wsaios.scheduler.service.learning.classifier import Classifier  # noqa: PLC0415  # slow to import
 
