@@ -91,10 +91,14 @@ class Server:
             openai=BatchRunner(responder, access, view.log, view.max_payload_bytes),
         )
         provider = None if registry.traces is None else registry.traces.provider
-        self.app = build_app(self.gateway, ROUTES, self.lifespan, provider, reaches_ledger=view.reaches_ledger)
-        self.app.router.routes.extend(client_protocol.routes.bind(self.gateway))
-        self.app.router.routes.extend(metrics_routes(view.metrics().scrape).bind(self.gateway))
-        self.app.router.routes.extend(dashboard_routes())
+        undocumented = [
+            *client_protocol.routes.bind(self.gateway),
+            *metrics_routes(view.metrics().scrape).bind(self.gateway),
+            *dashboard_routes(),
+        ]
+        self.app = build_app(
+            self.gateway, ROUTES, self.lifespan, provider, reaches_ledger=view.reaches_ledger, undocumented=undocumented
+        )
 
     @asynccontextmanager
     async def lifespan(self, _app: object = None) -> AsyncIterator[None]:

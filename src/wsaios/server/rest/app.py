@@ -8,6 +8,7 @@ from fastapi_offline import FastAPIOffline
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
+from starlette.routing import BaseRoute
 from starlette.types import Lifespan, Scope
 from typing_extensions import TypedDict
 
@@ -19,6 +20,7 @@ from wsaios.server.rest.anthropic.errors import error_response as anthropic_erro
 from wsaios.server.rest.gateway import Gateway
 from wsaios.server.rest.leader_link import CHALLENGE, PROOF
 from wsaios.server.rest.openai import app as openai_api
+from wsaios.server.rest.own_routes import RoutePrecedence
 from wsaios.server.rest.route_cache import RouteCache
 from wsaios.server.rest.routes import (
     accounts,
@@ -94,8 +96,12 @@ def build_app(
     tracer_provider: Any = None,
     *,
     reaches_ledger: Callable[[], bool],
+    undocumented: Sequence[BaseRoute] = (),
 ) -> FastAPI:
-    """Return an app with these routes. Only the probes and the API's own documentation need no credential."""
+    """Return an app with these routes. Only the probes and the API's own documentation need no credential.
+
+    The `undocumented` routes come last, and the OpenAPI document leaves them out.
+    """
     app = FastAPIOffline(
         title="WSAIOS",
         version=__version__,
@@ -129,7 +135,8 @@ def build_app(
         return {"role": role}
 
     app.router.routes.extend(route for group in groups for route in group.bind(gateway))
-    app.add_middleware(RouteCache, router=app.router)
+    app.router.routes.extend(undocumented)
+    app.add_middleware(RouteCache, router=app.router, order_routes=RoutePrecedence(app.router, gateway.log).apply)
     generate = app.openapi
 
     def document() -> dict[str, Any]:
