@@ -1,6 +1,7 @@
 """Resolve paths against a command's original working directory, which an imported user module may change."""
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -21,9 +22,10 @@ def ledger_from(folder: Path, given: str | None) -> str:
     url = ledger_url(given)
     if is_service(url):
         return url
-    location = locate(url)
-    if location.path is None or location.path == Path(os.path.realpath(folder / location.name)):
-        return url
+    location = locate(url, folder)
+    with suppress(FileNotFoundError):  # the working directory has been deleted
+        if location.path == locate(url).path:
+            return url
     return str(folder / location.name)
 
 
@@ -31,7 +33,9 @@ def ledger_flag(url: str | None) -> str:
     """Return what a suggested command needs at its end to use this ledger, which is nothing for the default one."""
     if not url or url == ledger_url(None):
         return ""
-    return f" --ledger {shell.quote(url if is_service(url) else locate(url).name)}"
+    # The name is the same from any folder, and the working directory may have been deleted.
+    name = url if is_service(url) else locate(url, Path(os.sep)).name
+    return f" --ledger {shell.quote(name)}"
 
 
 def lanes_from(folder: Path) -> tuple[LaneSpec, ...]:

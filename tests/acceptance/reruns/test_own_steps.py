@@ -1,7 +1,9 @@
 """A ``workflow run`` that has joined another executes its own steps, whatever happens to either command."""
 
 import json
+import os
 import signal
+import subprocess
 import sys
 from copy import copy
 from pathlib import Path
@@ -13,10 +15,11 @@ from tests.acceptance.reruns.terminals import answer, two_terminals
 from tests.compatibility.releases import PREVIOUS, environment_of
 from tests.polling import until
 from wsaios.bootstrap.ledgers import live_owner
+from wsaios.ledger.location import locate
 
 pytestmark = pytest.mark.slow
 JOBS = """
-import asyncio, os, signal, sqlite3, time
+import asyncio, os, signal, sqlite3, tempfile, time
 from pathlib import Path
 import wsaios
 
@@ -55,9 +58,32 @@ def late_table():
     hold()
     return table()
 
+def enter_site():
+    os.chdir("site")
+    return "built"
+
+def enter_deleted_folder():
+    with tempfile.TemporaryDirectory() as folder:
+        os.chdir(folder)
+    return "built"
+
 async def count_loops():
     LOOPS.add(asyncio.get_running_loop())
     return len(LOOPS)
+"""
+SHOP = """
+import wsaios
+
+scheduler = wsaios.Scheduler()
+scheduler.state.set("vat", 19)
+unused = wsaios.Scheduler()
+
+def plain():
+    return scheduler.state.get("vat")
+
+async def coroutine(context: wsaios.Context):
+    unused.state.set("vat", 7)
+    return scheduler.state.get("vat"), context.state.get("vat")
 """
 SCRIPT = "echo begin >> log; until [ -e go ]; do sleep 0.05; done; echo end >> log"
 QUOTE = {"id": "quote", "handler": "jobs:quote"}
@@ -106,6 +132,10 @@ def start_holding(terminal, *steps):
     command = terminal.start(*define("second", *steps))
     until(log)
     return command
+
+
+def relative_ledger(terminal):
+    return "--ledger", os.path.relpath(locate(terminal.url).path)
 
 
 def log():
@@ -301,6 +331,62 @@ def test_a_coroutine_that_uses_the_state_between_two_leaders_is_repeated_without
     release()
     assert result_of(second) == {"query": 42}
     assert log() == ONCE * 2
+    assert second.err.count("must start again") == 1
+
+
+@pytest.mark.regression
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_stopping_leader_waits_for_a_joined_step(terminal, leader, number):
+    second = start_holding(terminal, {"id": "query", "handler": "jobs:block_and_query", "max_attempts": 1})
+    leader.send(number)
+    leader.wait_for("running calls have")
+    with pytest.raises(subprocess.TimeoutExpired):
+        leader.process.wait(1)
+    release()
+    assert result_of(second) == {"query": 42}
+    assert log() == ONCE
+    leader.end(-number, 128 + number)
+
+
+@pytest.mark.regression
+@pytest.mark.usefixtures("leader")
+def test_a_joined_step_sees_the_state_of_its_modules_own_scheduler(terminal):
+    Path("shop.py").write_text(SHOP)
+    steps = [{"id": name, "handler": f"shop:{name}"} for name in ("plain", "coroutine")]
+    assert result_of(terminal.start(*define("second", *steps))) == {"plain": 19, "coroutine": [19, 7]}
+
+
+@pytest.mark.regression
+@pytest.mark.parametrize("is_joined", [False, True])
+@pytest.mark.parametrize("handler", ["jobs:enter_site", "jobs:enter_deleted_folder"])
+def test_a_step_that_changes_the_working_directory_keeps_the_output_file(terminal, handler, is_joined):
+    Path("site").mkdir()
+    if is_joined:
+        start_waiting(terminal, "first", QUOTE | APPROVAL)
+    terminal.run(
+        *define("second", {"id": "build", "handler": handler}), "--out", "out.json", *relative_ledger(terminal)
+    )
+    assert json.loads(Path("out.json").read_text()) == {"build": "built"}
+    assert list(Path("site").iterdir()) == []
+
+
+@pytest.mark.regression
+def test_a_command_takes_its_ledger_back_after_a_step_has_changed_the_working_directory(terminal):
+    Path("site").mkdir()
+    build = {"id": "build", "handler": "jobs:enter_site"}
+    first = terminal.start(
+        *define("first", build, HOLD | APPROVAL | {"depends_on": ["build"]}), *relative_ledger(terminal)
+    )
+    until(lambda: live_owner(terminal.url))
+    with terminal.client() as client:
+        until(lambda: client.tasks(["succeeded"]))
+    terminal.environment["OPENAI_API_KEY"] = "other"
+    terminal.run(*define("second", QUOTE))
+    approve(terminal)
+    until(Path("site/log").exists)
+    assert list(Path("site").iterdir()) == [Path("site/log")]
+    Path("site/go").touch()
+    first.end()
 
 
 @pytest.mark.parametrize("earlier_leads", [True, False])

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.ledger.location import absolute_url
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.runtime.prune import retention_of
 from wsaios.scheduler.service.admin.interrupted_work import log_interrupted_work
@@ -46,7 +47,7 @@ class Ownership:
         """If the scheduler is a copy of an application, the name under which others see it as the owner."""
         self.duties: list[Duty] = []
         self.prerequisites: list[Prerequisite] = []
-        self._url = url
+        self._url = absolute_url(url)
         self._wiring = wiring
         self._resolver = resolver
         self._declarations = declarations
