@@ -78,7 +78,7 @@ def list_goals(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> N
 def show(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show a goal and the settings that it has tried, and draw its metric over the last 1,000 cycles."""
     from wsaios.cli.goal.views import chart, goal_fields, setting_lines
-    from wsaios.kernel.goals.report import REPORTED_CYCLES, needs_earlier, tried_settings
+    from wsaios.kernel.goals.report import REPORTED_CYCLES, drawn_cycles, needs_earlier, tried_settings
 
     with open_client(ledger, as_json=as_json) as client:
         goal = _find(client, name)
@@ -90,11 +90,12 @@ def show(name: GoalArgument, ledger: LedgerOption = None, *, as_json: JsonOption
             cycles += earlier
         cycles.reverse()
         tried = tried_settings(goal, cycles)
+        drawn = drawn_cycles(goal, cycles)
         if as_json:
-            history = [{"cycle": cycle.number, "ended_us": cycle.ended_us, "value": cycle.value} for cycle in cycles]
+            history = [{"cycle": cycle.number, "ended_us": cycle.ended_us, "value": cycle.value} for cycle in drawn]
             print_json({**goal, **msgspec.to_builtins(tried), "history": history})
         else:
-            print_lines([*goal_fields(goal), *setting_lines(goal, tried), *chart(cycles, goal["target"])])
+            print_lines([*goal_fields(goal), *setting_lines(goal, tried), *chart(drawn, goal["target"])])
 
 
 @goal.command()

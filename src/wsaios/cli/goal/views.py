@@ -92,6 +92,10 @@ def setting_lines(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
     yield from table(header, [_setting_row(setting) for setting in tried.settings[:_MAX_SETTINGS]])
     if len(tried.settings) > _MAX_SETTINGS:
         yield f"… {len(tried.settings) - _MAX_SETTINGS:,} more with lower rewards; --json lists all"
+    if tried.scores_stored:
+        yield f"These figures use {tried.scores_used:,} of {amount(tried.scores_stored, 'stored score')}."
+    if tried.scores_used < tried.scores_stored and goal["options"].get("sampler") != "thompson":
+        yield 'This sampler leaves out old scores. With sampler="thompson", they count until the scores really change.'
     if any(setting.interrupted for setting in tried.settings):
         yield "Cycles that an outage or the budget has interrupted do not count as trials."
     if tried.changed_at is not None:

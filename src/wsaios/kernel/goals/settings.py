@@ -40,7 +40,9 @@ class ObservedMean(msgspec.Struct, frozen=True):
         range: The lowest and the highest number. A number at which two ranges meet belongs to the higher one.
         trials: How many trials have a score.
         score: Their mean, or None without a trial.
-        interval: The 95 % confidence interval of that mean (Student's t), or None with fewer than two trials.
+        interval: The 95 % confidence interval of that mean (Student's t, or Wilson's if all scores are 0 or 1), or
+            None with fewer than two trials.
+        left_out: How many earlier scores are stored, but no longer used.
     """
 
     value: Any
@@ -48,6 +50,7 @@ class ObservedMean(msgspec.Struct, frozen=True):
     trials: int
     score: float | None
     interval: tuple[float, float] | None
+    left_out: int = 0
 
 
 class TriedParameter(msgspec.Struct, frozen=True):
@@ -69,6 +72,9 @@ class TriedSettings(msgspec.Struct, frozen=True):
         measured_once: Whether the score of the best setting comes from a single trial.
         parameters: The same trials, by the values of each parameter.
         cumulative: Whether the scores are changes of the metric, because it is taken to accumulate.
+        scores_used: How many scores these figures, and the search, are based on.
+        scores_stored: How many scores of the current metric the ledger has.
+        running_mean: If all of those are 0 or 1, up to 100 cycle numbers, each with the mean of the scores until then.
     """
 
     settings: list[TriedSetting]
@@ -78,3 +84,6 @@ class TriedSettings(msgspec.Struct, frozen=True):
     measured_once: bool = False
     parameters: list[TriedParameter] = []
     cumulative: bool = False
+    scores_used: int = 0
+    scores_stored: int = 0
+    running_mean: list[tuple[int, float]] = []

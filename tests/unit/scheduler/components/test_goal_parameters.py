@@ -77,3 +77,21 @@ def test_a_report_leaves_out_failed_cycles_and_says_that_it_takes_the_metric_for
     tried = tried_settings(goal, cycles)
     assert [(row.value, row.trials, row.score) for row in tried.parameters[0].values] == [("b", 1, 5), ("a", 1, 1)]
     assert "set cumulative=False" in "\n".join(setting_lines(goal, tried))
+
+
+@pytest.mark.parametrize("sampler, used, left_out", [("bandit", 200, 50), ("thompson", 300, 0)])
+def test_a_report_counts_the_scores_that_it_leaves_out(sampler, used, left_out):
+    goals = GoalQueue()
+    strategies = [{"actions": ["show"], "params": {"x": ["old", "new", "untried"]}}]
+    goal = goals.get(goals.add("Click", metric="clicked", cumulative=False, sampler=sampler, strategies=strategies))
+    cycles = [
+        Cycle(number=number, actions=["show"], params={"x": value}, value=number % 2)
+        for number, value in enumerate(["removed"] * 50 + ["old"] * 50 + ["new"] * 200, start=1)
+    ]
+    tried = tried_settings(goal, cycles)
+    rows = {row.value: row for row in tried.parameters[0].values}
+    assert (rows["old"].trials, rows["old"].left_out, rows["untried"].left_out) == (50 - left_out, left_out, 0)
+    assert (tried.running_mean[0], tried.running_mean[-1]) == ((3, 2 / 3), (300, 0.5))
+    shown = "\n".join(setting_lines(goal, tried))
+    assert f"use {used} of 300 stored scores" in shown
+    assert ("thompson" in shown) == bool(left_out)

@@ -20,8 +20,9 @@ function axisOf(means) {
   return low < high ? [low, high] : [low - 1, high + 1];
 }
 
-function intervalPlot({ score, interval }, [low, high], isBest) {
-  if (score === null) return h("span", { class: "note" }, t("No score yet"));
+function intervalPlot({ score, interval, left_out }, [low, high], isBest) {
+  if (score === null)
+    return h("span", { class: "note" }, left_out ? t("Old scores left out: {0}", number(left_out)) : t("No score yet"));
   const percentAt = (value) => 100 * Math.min(1, Math.max(0, (value - low) / (high - low)));
   return h(
     "div",

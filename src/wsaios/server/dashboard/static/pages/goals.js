@@ -97,7 +97,7 @@ const restrictionsNotice = (goal) =>
     hasRole("global admin") && h("a", { href: "#/state?view=rules" }, t("Show the rules")),
   );
 
-function summaryCard(goal) {
+function summaryCard(goal, { scores_used, scores_stored }) {
   const { budget = {}, deadline } = goal.options;
   const spent = (unit, format) =>
     budget[unit]
@@ -110,6 +110,7 @@ function summaryCard(goal) {
       [t("Direction"), goal.metric && directionText(goal)],
       [t("Target"), goal.target],
       [t("Cycles"), goal.cycles],
+      [t("Scores used"), scores_stored > 0 ? t("{0} of {1} stored", number(scores_used), number(scores_stored)) : null],
       [t("Awaiting feedback"), goal.awaiting_feedback],
       [t("Tokens"), spent("tokens", number)],
       [t("Cost"), spent("cost", money)],
@@ -118,6 +119,11 @@ function summaryCard(goal) {
       [t("Best setting"), goal.best && setting(goal.best)],
       [t("Details"), serverText(goal.reason)],
     ),
+    scores_used < scores_stored &&
+      goal.options.sampler !== "thompson" &&
+      note(
+        t("This sampler leaves out old scores. With the sampler thompson, they count until the scores really change."),
+      ),
   );
 }
 
@@ -129,21 +135,22 @@ export function goalPage({ root, id, signal }) {
     const [cycles, tried] = await Promise.all([items(`${path}/cycles`, { limit }), get(`${path}/settings`)]);
     const otherwise = goal.awaiting_feedback ? t("Awaiting feedback") : t("Nothing has been measured yet.");
     const measured = cycles.filter((cycle) => !awaitsFeedback(cycle));
-    const curve = (label, state, name) =>
-      chart(
-        label,
-        [{ label: t("Latest"), state, points: measured.map((cycle) => [cycle.number, cycle[name]]).reverse() }],
-        { formatX: (cycle) => t("Cycle {0}", cycle), otherwise },
-      );
+    const pointsOf = (name) => measured.map((cycle) => [cycle.number, cycle[name]]).reverse();
+    const curve = (label, state, points) =>
+      chart(label, [{ label: t("Latest"), state, points }], { formatX: (cycle) => t("Cycle {0}", cycle), otherwise });
+    const metricCurve =
+      tried.running_mean.length > 0
+        ? curve(t("Running mean of the metric"), "running", tried.running_mean)
+        : curve(t("Metric"), "running", pointsOf("value"));
     const toggle =
       goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);
     update(
       root,
       itemHeading("goals", t("Goals"), shortened(goal.desc), goal.state, !goal.done && toggle),
       restrictionsNotice(goal),
-      summaryCard(goal),
+      summaryCard(goal, tried),
       parametersCard(goal, tried),
-      h("div", { class: "columns" }, curve(t("Metric"), "running", "value"), curve(t("Reward"), "succeeded", "reward")),
+      h("div", { class: "columns" }, metricCurve, curve(t("Reward"), "succeeded", pointsOf("reward"))),
       settingsCard(goal, tried),
       cycles.length > 0 &&
         card(
