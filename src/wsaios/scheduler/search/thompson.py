@@ -15,13 +15,15 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.goals.estimate import Estimate, pooled
-from wsaios.kernel.goals.space import Choices, Range
+from wsaios.kernel.goals.space import Dimension, Range, Space
 from wsaios.kernel.ports.search import Question, Suggestion
 
 _FIRST_PARTS: Final = 8
 _FURTHER_PARTS: Final = 3
 _TRIALS_TO_DIVIDE: Final = 30
 _TRIALS_GROWTH: Final = 4
+_TRIALS_TO_COMPARE: Final = 30
+_NEIGHBOUR_SHARE: Final = 0.1
 _MIN_RETRY_SHARE: Final = 0.1
 _encode: Final = msgspec.json.Encoder(order="sorted").encode
 
@@ -34,16 +36,9 @@ def draw_setting(question: Question, rng: random.Random) -> Suggestion:
         by_strategy[estimate.strategy].append(estimate)
     posterior = _Posterior(estimates, rng)
     strategy = max(question.strategies, key=lambda candidate: posterior.draw(by_strategy[candidate.key]))
-    own = by_strategy[strategy.key]
-    params = {
-        name: posterior.choose_value(name, dimension, own)
-        if isinstance(dimension, Choices)
-        else posterior.choose_number(name, dimension, own)
-        for name, dimension in strategy.space.items()
-    }
-    return Suggestion(
-        strategy.key, params, "Thompson sampling proposed it" if estimates else "no setting has a score yet"
-    )
+    params = posterior.choose_params(strategy.space, by_strategy[strategy.key])
+    why = "Thompson sampling proposed it" if estimates else "no setting has a score yet"
+    return Suggestion(strategy.key, params, why)
 
 
 class _Posterior:
@@ -65,14 +60,33 @@ class _Posterior:
         variance = (self._prior.variance or 1.0) + 2 * lead**2 / weight
         return self._rng.gauss(lead, math.sqrt(variance / weight))
 
-    def choose_value(self, name: str, dimension: Choices, estimates: Sequence[Estimate]) -> Any:
+    def choose_params(self, space: Space, estimates: Sequence[Estimate]) -> dict[str, Any]:
+        """Choose each parameter on its own, given the estimates of their strategy with the best first.
+
+        A value may look bad only because of the values that it was tried with. So a choice that has many trials is
+        also compared as a whole: mostly with the best setting, and sometimes with those that differ in one parameter.
+        """
+        params = {name: self._choose(name, dimension, estimates) for name, dimension in space.items()}
+        variables = [name for name, dimension in space.items() if dimension.count > 1]
+        chosen = next((estimate for estimate in estimates if estimate.params == params), None)
+        if len(variables) <= 1 or chosen is None or chosen.weight < _TRIALS_TO_COMPARE:
+            return params
+        if self._rng.random() >= _NEIGHBOUR_SHARE:
+            return max(chosen, estimates[0], key=lambda estimate: self.draw([estimate])).params
+        name = self._rng.choice(variables)
+        neighbours = [estimate for estimate in estimates if estimate.params == params | {name: estimate.params[name]}]
+        return params | {name: self._choose(name, space[name], neighbours)}
+
+    def _choose(self, name: str, dimension: Dimension, estimates: Sequence[Estimate]) -> Any:
         """Choose one of a parameter's values."""
+        if isinstance(dimension, Range):
+            return self._choose_number(name, dimension, estimates)
         arms = defaultdict(list)
         for estimate in estimates:
             arms[_encode(estimate.params[name])].append(estimate)
         return max(dimension.choices, key=lambda choice: self.draw(arms[_encode(choice)]))
 
-    def choose_number(self, name: str, span: Range, estimates: Sequence[Estimate]) -> int | float:
+    def _choose_number(self, name: str, span: Range, estimates: Sequence[Estimate]) -> int | float:
         """Choose the middle of a part of a range, so that settings repeat. A part with many trials is divided again."""
         count = _FIRST_PARTS
         trials_to_divide = _TRIALS_TO_DIVIDE

@@ -8,8 +8,10 @@ from msgspec.structs import replace
 
 from wsaios import GoalQueue, ParamOptimizer, StateStore, errors
 from wsaios.kernel.goals.cycle import Cycle
+from wsaios.kernel.goals.estimate import Estimate
 from wsaios.kernel.goals.goal import GoalOptions, Progress
 from wsaios.kernel.goals.memory import full, memory_of
+from wsaios.kernel.goals.space import strategy_of
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.ports.search import Question
 from wsaios.scheduler.core.goals.metric import Metric
@@ -97,7 +99,7 @@ def test_a_few_lucky_trials_are_not_the_best(usual, lucky):
 @pytest.mark.parametrize("later", [0, FAILED])
 def test_a_change_drops_the_earlier_cycles_of_all_settings(later):
     (estimate,) = estimates_of(cycles_of(("b", 0), *[("a", 0), ("a", 1), ("a", 1)] * 100, *[("a", later)] * 40))
-    assert estimate.trials == list(range(302, 342))
+    assert list(estimate.trials) == list(range(302, 342))
 
 
 def test_scores_count_again_when_a_correction_refutes_the_change():
@@ -171,6 +173,23 @@ def test_a_setting_is_avoided_during_its_outage_and_used_again_after_it():
 def test_a_setting_that_always_fails_is_rarely_tried(failure):
     goal = pursue({"x": [1, 2]}, lambda _, x: failure if x == 2 else 1, 100)
     assert 0.01 < share(goal.memory.cycles, x=2) < 0.15
+
+
+def test_a_value_that_was_tried_only_with_bad_values_of_other_parameters_gets_another_chance():
+    strategy = strategy_of({"actions": ["act"], "params": {"x": [0, 1], "y": [0, 1]}}, "strategy")
+
+    def tried(x, y, reward, trials):
+        return Estimate(strategy.key, {"x": x, "y": y}, reward, trials, range(trials))
+
+    def share_of_better(*estimates):
+        rng = Random(0)
+        return share(
+            [suggest(Question([strategy], list(estimates), "thompson", 10), rng) for _ in range(500)], x=0, y=1
+        )
+
+    known = tried(0, 0, 10, 200), tried(1, 1, 1, 20)
+    assert share_of_better(*known) > 0.005
+    assert share_of_better(tried(0, 1, 12, 5), *known) > 0.7
 
 
 def test_the_fastest_setting_does_not_take_over_before_the_first_click():

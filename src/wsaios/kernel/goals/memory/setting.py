@@ -1,7 +1,8 @@
 """The running sums of one setting."""
 
+from array import array
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import MutableSequence, Sequence
 from typing import Final, NamedTuple
 
 from wsaios.kernel.goals.cycle import Cycle
@@ -38,7 +39,7 @@ class Totals(NamedTuple):
     value: float | None
     succeeded: int
     failed: int
-    trials: list[int]
+    trials: Sequence[int]
     change: Change | None
 
 
@@ -52,7 +53,8 @@ class SettingSums:
         self._scores = Series()
         self._values = Series() if cumulative else self._scores
         self._rewards = Series()
-        self._trials: list[int] = []
+        # Each estimate gets a copy, which is far cheaper for an array than for a list.
+        self._trials = array("q")
         self._totals: dict[int, Totals] = {}
         self.outcomes: dict[int, Outcome] = {}
 
@@ -128,7 +130,7 @@ class SettingSums:
         )
 
 
-def set_member(numbers: list[int], number: int, *, is_member: bool) -> None:
+def set_member(numbers: MutableSequence[int], number: int, *, is_member: bool) -> None:
     """Add a number to an ascending list of distinct numbers, or remove it."""
     place = bisect_left(numbers, number)
     was_member = place < len(numbers) and numbers[place] == number
