@@ -101,7 +101,7 @@ def add_site(scheduler: Scheduler) -> None:
         direction="down",
         feedback=True,
         strategies=[{"actions": ["generate", "publish"], "params": {"tone": list(TONE_RANK), "images": [0, 3, 8]}}],
-        sampler="bandit",
+        sampler="thompson",
         budget={"cost": 500},
     )
 
