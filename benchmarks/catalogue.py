@@ -50,7 +50,7 @@ _SUBMIT: Final = Figure("submit_per_s", "rows accepted", "/s", detail=True)
 _SUBMIT_LATENCY: Final = Figure("submit_p50_ms", "until submit returns, p50", "ms", FDATASYNC, detail=True)
 
 
-def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
+def catalogue(rows: int | None = None, *, quick: bool = False, headline_tests: str = "") -> list[Measure]:
     """List every measure in running order. `quick` selects small sizes for a smoke test.
 
     `rows` is the number of tasks in `waiting` (default: ten million); `blocked` uses a tenth of it.
@@ -82,7 +82,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False) -> list[Measure]:
     measures += failover_measures()
     measures += kafka_measures(quick=quick)
     measures += durable_measures(quick=quick)
-    measures += search_measures(quick=quick)
+    measures += search_measures(headline_tests, quick=quick)
     measures += design_measures(quick=quick)
     measures.append(_local_model(quick=quick))
     measures += [_rate_limit(*case, 2 if quick else 30) for case in _RATE_LIMITS]

@@ -2,16 +2,33 @@
 
 from benchmarks.harness.figures import Baseline, Figure, Measure
 
+_PROBLEMS = {
+    "headlines": "headline tests, 10,000 single views",
+    "banking77": "Banking77, one ticket a cycle",
+    "additive": "three additive parameters of four values",
+    "swap": "best and worst swap half-way",
+    "weekly": "Banking77 with all rates 30 % lower at weekends",
+}
 
-def search_measures(*, quick: bool) -> list[Measure]:
-    """List the measures."""
+
+def search_measures(headline_tests: str, *, quick: bool) -> list[Measure]:
+    """List the measures. `headline_tests` is the path of a file with real click counts, or empty."""
     seeds, cycles = (1, 40) if quick else (20, 200)
     names = ("random", "bandit") if quick else ("random", "ga", "tpe", "bandit")
     return [
         *(_trials(name, seeds) for name in names),
         *(_few_trials(name, 1 if quick else 100, 24) for name in names),
         *(_drift(name, seeds, cycles) for name in names[1:]),
-        *(_late_scores(name, seeds, cycles // 2) for name in (names[1:] if quick else ("optuna", *names[1:]))),
+        *(
+            _late_scores(name, seeds, cycles // 2)
+            for name in (names[1:] if quick else ("optuna", "thompson", *names[1:]))
+        ),
+        *(
+            _real_scores(problem, sampler, 1 if quick else 100, headline_tests)
+            for problem in (["swap"] if quick else _PROBLEMS)
+            for sampler in ("textbook", "bandit", "thompson")
+        ),
+        _cpu_of_long_memory(100 if quick else 1000),
     ]
 
 
@@ -55,3 +72,38 @@ def _drift(sampler: str, seeds: int, cycles: int) -> Measure:
     )
     size: dict[str, int | str] = {"kind": "drift", "sampler": sampler, "seeds": seeds, "cycles": cycles}
     return Measure(f"drift.{sampler}", "search", figures, size, durable=False, repeats_itself=True)
+
+
+def _real_scores(problem: str, sampler: str, seeds: int, headline_tests: str) -> Measure:
+    titles = {"earned": "earned share of the possible gain"}
+    if sampler != "textbook":
+        titles["named"] = "goals that name the best setting"
+        titles["changes"] = "goals that ever notice a change"
+        titles["stops"] = "goals that ever reach a target above every rate"
+        if problem == "headlines":
+            titles["coverage"] = "95 % intervals that hold the true rate"
+    origin = "generated " if problem == "headlines" and not headline_tests else ""
+    figures = tuple(
+        Figure(key, f"{origin}{_PROBLEMS[problem]}, {seeds} seeds, {title}: {sampler}", "%", detail=key != "earned")
+        for key, title in titles.items()
+    )
+    size: dict[str, int | str] = {
+        "problem": problem,
+        "sampler": sampler,
+        "seeds": seeds,
+        "headline_tests": headline_tests,
+    }
+    return Measure(f"real_scores.{sampler}.{problem}", "real_scores", figures, size, durable=False, repeats_itself=True)
+
+
+def _cpu_of_long_memory(cycles: int) -> Measure:
+    figures = tuple(
+        Figure(
+            f"{work}_old",
+            f"CPU time of a {work} with thompson after {10 * cycles:,} cycles",
+            "µs",
+            Baseline(f"after {cycles:,}", key=f"{work}_young"),
+        )
+        for work in ("cycle", "report")
+    )
+    return Measure("real_scores.cpu", "real_scores", figures, {"problem": "cpu", "cycles": cycles}, durable=False)

@@ -47,7 +47,8 @@ def main() -> int:
     # Exit normally on SIGTERM, so that the large temporary ledgers are removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     rows = chosen(systems(quick=options.quick), options.only)
-    measures = select(catalogue(options.rows, quick=options.quick), options.only, rows)
+    headline_tests = options.headline_tests and str(Path(options.headline_tests).resolve())
+    measures = select(catalogue(options.rows, quick=options.quick, headline_tests=headline_tests), options.only, rows)
     if options.list or not (measures or rows):
         print("\n".join([*(measure.name for measure in catalogue()), *(system.name for system in systems())]))
         return 0 if options.list else 2
@@ -150,12 +151,17 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="smoke test with small sizes; do not quote its figures")
     parser.add_argument("--runs", type=int, default=3, help="runs of every measure (3)")
     parser.add_argument("--rows", type=int, help="tasks in the `waiting` measure; `blocked` uses a tenth (10,000,000)")
+    parser.add_argument(
+        "--headline-tests", default="", help="CSV of test, views and clicks for `real_scores` (generated rates)"
+    )
     parser.add_argument("--folder", help="directory for the temporary ledgers (benchmarks/results)")
     parser.add_argument("--list", action="store_true", help="list the measures and systems, then exit")
     options = parser.parse_args()
     options.only = [word for words in options.only for word in words.split(",") if word]
     if options.runs < 1 or (options.rows is not None and options.rows < 1):
         parser.error("--runs and --rows must be 1 or more")
+    if options.headline_tests and not Path(options.headline_tests).is_file():
+        parser.error(f"--headline-tests: {options.headline_tests} is not a file")
     return options
 
 
