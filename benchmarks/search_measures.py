@@ -97,13 +97,12 @@ def _real_scores(problem: str, sampler: str, seeds: int, headline_tests: str) ->
 
 
 def _cpu_of_long_memory(cycles: int) -> Measure:
-    figures = tuple(
-        Figure(
-            f"{work}_old",
-            f"CPU time of a {work} with thompson after {10 * cycles:,} cycles",
-            "µs",
-            Baseline(f"after {cycles:,}", key=f"{work}_young"),
-        )
-        for work in ("cycle", "report")
+    figures = []
+    for work in ("cycle", "report"):
+        title = f"CPU time of a {work} with thompson"
+        young = Baseline(f"after {cycles:,} cycles", key=f"{work}_young")
+        figures.append(Figure(young.key, f"{title} {young.label}", "µs", detail=True))
+        figures.append(Figure(f"{work}_old", f"{title} after {10 * cycles:,} cycles", "µs", young))
+    return Measure(
+        "real_scores.cpu", "real_scores", tuple(figures), {"problem": "cpu", "cycles": cycles}, durable=False
     )
-    return Measure("real_scores.cpu", "real_scores", figures, {"problem": "cpu", "cycles": cycles}, durable=False)
