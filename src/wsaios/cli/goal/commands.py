@@ -121,12 +121,11 @@ def explain(
             raise InvalidInput(
                 "--cycle", f"the ledger has no cycle {number} of this goal; its latest is {goal['cycles']}"
             )
+        measured = {number for evidence in cycle.evidence for number in evidence.cycles} if cycle else set()
+        for older in measured - cycles.keys():
+            cycles |= {stored.number: stored for stored in client.goal_cycles(goal["id"], before=older + 1, limit=1)}
         if as_json:
-            used = (
-                sorted({number for evidence in cycle.evidence for number in evidence.cycles} & cycles.keys())
-                if cycle
-                else []
-            )
+            used = sorted(measured & cycles.keys())
             print_json({"goal": goal, "cycle": cycle, "measurements": [cycles[number] for number in used]})
         elif cycle is None:
             print_lines([*goal_fields(goal), "", "It has not completed a cycle yet."])
