@@ -27,6 +27,7 @@ _GUIDES = {
     "model_pool": ("[The memory of local models](../how-to/run-a-local-model.md)", "no"),
     "prices": ("[Prices of tokens](../how-to/set-a-budget.md)", "yes, except for models added in code"),
     "payloads": ("The size of a model's request and answer", "no"),
+    "expressions": ("[The CPU time of an expression](workflows.md#expressions)", "no"),
     "limits": ("[Concurrency and rate limits](../how-to/limit-what-runs.md)", "yes"),
     "policy": ("[The scheduling policy and fair share](../explanation/order.md)", "yes"),
     "rules": ("[Rules for goals](rules.md)", "yes"),

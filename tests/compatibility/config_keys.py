@@ -20,7 +20,7 @@ _HEADERS = (
     *("anomalies", "anomalies.failures", "anomalies.forecast", "anomalies.overdue", "anomalies.resources"),
     *("celery.NAME", "cluster", "cluster.health", "lanes.NAME", "limits.ON", "limits.ON.learn"),
     *("model_pool", "models.NAME", "[models.NAME.endpoints]", "models.NAME.health", "models.NAME.price"),
-    *("kafka.NAME", "ledger", "mqtt", "payloads", "plugins", "policy", "prices.NAME", "traces"),
+    *("expressions", "kafka.NAME", "ledger", "mqtt", "payloads", "plugins", "policy", "prices.NAME", "traces"),
 )
 _CELERY_APP = 'celery.NAME]\nbroker = "redis://broker"\nbackend = "redis://backend"\ntasks = ["a"]\nslots = 1'
 # The name of each table in the list, and TOML that ends inside that table.

@@ -14,6 +14,7 @@ from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
 from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import Parser, check_table, convert, key_path
 from wsaios.config.documents import read_document
+from wsaios.config.expressions import ExpressionsConfig
 from wsaios.config.kafka import KafkaConfig, kafka_config
 from wsaios.config.lanes import LaneConfig, lanes_config, with_file
 from wsaios.config.ledger import LedgerConfig
@@ -62,6 +63,7 @@ class Config(msgspec.Struct, frozen=True):
     payloads: PayloadsConfig = PayloadsConfig()
     ledger: LedgerConfig = LedgerConfig()
     kafka: dict[str, KafkaConfig] = {}
+    expressions: ExpressionsConfig = ExpressionsConfig()
 
     @property
     def own_prices(self) -> list[Price | None]:
@@ -146,6 +148,7 @@ _SECTIONS: Final[dict[str, Parser]] = {
     "mqtt": mqtt_config,
     "kafka": kafka_config,
     "ledger": partial(convert, kind=LedgerConfig),
+    "expressions": partial(convert, kind=ExpressionsConfig),
     "payloads": partial(convert, kind=PayloadsConfig),
 }
 """The parser of each top-level table. Each is a field of `Config`."""

@@ -8,6 +8,7 @@ Details of the design in docs/adr/0033:
 - Only referenced values are converted, so `steps` must be followed by a step id.
 - Dotted names, list indexing, size and membership bypass the library, which would otherwise convert the whole list for
   each `foreach` item.
+- The fields that a macro's body reads are passed as variables, so that the library does not copy them per element.
 - Results must be JSON, and map keys are sorted. Unsupported functions, such as `split`, are rejected at compile time.
 """
 
