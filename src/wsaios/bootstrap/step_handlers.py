@@ -4,6 +4,7 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -156,12 +157,17 @@ class StepHandlers:
         """
         number = decode(context.task_id)
         try:
-            await self._workflows.view(number)
+            child = await self._workflows.view(number)
         except UnknownRun:
             try:
                 await self._start(number, name, version, values, earlier)
             except (CallerError, ChildFailed) as error:
                 return ChildFailed(f"cannot start the workflow {name!r}: {error}")
+        else:
+            if child.tries and not child.ended:
+                # The core has retried the child, perhaps for a request that an earlier scheduler accepted.
+                with suppress(CallerError):  # its tasks wait for the missing handler, which is logged
+                    await self._workflows.prepare_replay(number, latest=False)
         with releasing_slot():
             return await self._result(number)
 

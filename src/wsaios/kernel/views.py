@@ -39,6 +39,7 @@ class Status(msgspec.Struct, frozen=True):
         thinking: What the model wrote before its latest answer.
         parent: The id of the task, workflow run or goal that started it.
         name: The path of its function if it is a task of Django, and otherwise `handler`.
+        replayable: Whether it has ended, and `replay` accepts its id.
     """
 
     id: str
@@ -67,6 +68,7 @@ class Status(msgspec.Struct, frozen=True):
     thinking: str = ""
     parent: str | None = None
     name: str = ""
+    replayable: bool = False
 
 
 class Why(msgspec.Struct, frozen=True):
@@ -292,6 +294,7 @@ class StepView(msgspec.Struct, frozen=True):
         children: Ids of the child runs that it has started, in the order of its `foreach` items.
         truncated: How many of a model's results were cut off or have an unknown finish reason. It is 0 while it runs.
         failed_task: The task of the first item that has failed.
+        unfinished_tasks: The tasks of the first five items that have begun and not finished.
     """
 
     id: str
@@ -312,6 +315,7 @@ class StepView(msgspec.Struct, frozen=True):
     cancelled: int = 0
     truncated: int = 0
     failed_task: str | None = None
+    unfinished_tasks: tuple[str, ...] = ()
 
 
 class StepItem(msgspec.Struct, frozen=True):

@@ -20,11 +20,11 @@ from wsaios.definitions.calls import (
 )
 from wsaios.definitions.workflow.batches import Draft, PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
-from wsaios.definitions.workflow.inputs import bind_input, with_run_options
+from wsaios.definitions.workflow.inputs import bind_input, check_given, with_run_options
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.definitions.workflow.template import expressions_in, filled, prepared
 from wsaios.kernel.codec.json_value import JsonValue, checked
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression
 from wsaios.kernel.run import NewRun
 from wsaios.kernel.signature import check_names as check_arguments
@@ -63,6 +63,19 @@ def known_of(spec: TriggerSpec) -> Any:
     """Return the arguments, rows or input known before the trigger fires, or None if the firing supplies them."""
     given = given_of(spec.start)
     return {} if given is None and isinstance(spec.when, OnCron | OnTime) else given
+
+
+def input_flaw(spec: TriggerSpec, plan: WorkflowPlan) -> str:
+    """Return why a workflow version refuses a trigger's input. Empty if it fits, or if only a firing can show that."""
+    given = known_of(spec)
+    try:
+        if isinstance(given, dict):
+            check_given(plan.definition, given)
+    except InvalidInput as error:
+        return error.reason
+    except MissingExtra as error:
+        return str(error)
+    return ""
 
 
 def check_call(spec: TriggerSpec, handler: HandlerSpec) -> None:

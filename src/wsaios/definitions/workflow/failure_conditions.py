@@ -13,7 +13,7 @@ from wsaios.kernel.expression import Expression, Expressions
 
 _MAX_OPEN_STEPS: Final = 5
 """Every combination of outcomes is tried, so a condition may read only this many steps that have several."""
-_FAILED: Final[JsonValue] = {"state": "failed", "result": {"exit_code": 1}}
+_FAILED: Final[JsonValue] = {"state": "failed", "result": {"exit_code": 1}, "error": "an error"}
 """What the author of a condition may expect of a failed step."""
 
 
@@ -37,12 +37,12 @@ def unreachable_steps(plan: WorkflowPlan, language: Expressions) -> Iterator[tup
 
 def _outcomes(step: Step) -> list[JsonValue]:
     """Return what later steps can see of a step, as far as that is known before the run."""
-    succeeded: dict[str, JsonValue] = {"state": "succeeded"}
+    succeeded: dict[str, JsonValue] = {"state": "succeeded", "error": None}
     if step.command and not (step.foreach or step.then):
         succeeded["result"] = {"exit_code": 0}
     outcomes: list[JsonValue] = [succeeded]
     if step.when or (step.model is not None and step.depends_on):
-        outcomes.append({"state": "skipped"})
+        outcomes.append({"state": "skipped", "error": None})
     if step.on_failure != "fail":
         outcomes.append({"state": "failed"})
     return outcomes

@@ -24,9 +24,10 @@ class PreparedStep:
     """A step whose expressions are compiled.
 
     Attributes:
-        reads: the ids of the steps whose result or state any of its expressions reads.
+        reads: the ids of the steps that any of its expressions reads.
         argument_reads: the subset that its arguments read.
         filter_reads: the subset that its event filter reads.
+        error_reads: the subset whose `error` it reads.
         expressions: all its expressions.
         batch: its options, if its elements run as a batch.
     """
@@ -69,6 +70,7 @@ class PreparedStep:
         self.argument_reads = reads(filled_in)
         self.filter_reads = reads([] if self._filter is None else [self._filter])
         self.reads = reads(self.expressions) if alone else self.argument_reads
+        self.error_reads = _error_reads(self.expressions)
 
     def reads_input(self, names: set[str]) -> bool:
         """Return whether an expression may read one of these inputs of the run."""
@@ -169,12 +171,13 @@ def _step_arguments(step: Step, values: dict[str, Any]) -> dict[str, Any]:
 
 
 class Output:
-    """A workflow's compiled `output` template. `reads` holds the ids of the steps that it reads."""
+    """A workflow's compiled `output` template. `reads` and `error_reads` are as in `PreparedStep`."""
 
     def __init__(self, value: Any, language: Expressions) -> None:
         self._value = prepared(value, language.compile)
         self.expressions = list(expressions_in(self._value))
         self.reads = reads(self.expressions)
+        self.error_reads = _error_reads(self.expressions)
 
     def value(self, context: Context, budget: Budget | None = None) -> JsonValue:
         """Evaluate the output in a context that holds `input`, `steps` and `run`.
@@ -189,6 +192,11 @@ def reads(expressions: Any) -> frozenset[str]:
     """Return the ids of the steps that the expressions read."""
     every = (reference.path for expression in expressions for reference in expression.references)
     return frozenset(path[1] for path in every if path[0] == "steps" and len(path) > 1)
+
+
+def _error_reads(expressions: list[Expression]) -> frozenset[str]:
+    paths = (reference.path for expression in expressions for reference in expression.references)
+    return frozenset(path[1] for path in paths if path[0] == "steps" and path[2:3] == ("error",))
 
 
 def _truth(expression: Expression, context: Context, what: str) -> bool:

@@ -4,10 +4,12 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
+from wsaios.definitions.triggers.targets import input_flaw
 from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import UnknownWorkflow
 from wsaios.kernel.ports.ledger import DefinitionOf, QueryResult
+from wsaios.kernel.trigger import StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow
@@ -29,6 +31,8 @@ class PlanCache:
         self._wanted_names: frozenset[str] = frozenset()
         self._compiled_workflows: dict[str, CompiledWorkflow | str] = {}
         self._being_loaded: set[str] = set()
+        # The pairs of a trigger's name and a routed version for which the input has been checked.
+        self._checked: set[tuple[str, str]] = set()
         self._on_change = changed
         catalog.listeners.append(self._published)
 
@@ -55,6 +59,22 @@ class PlanCache:
             return str(UnknownWorkflow(name))
         flaws = [compiled for compiled in versions if isinstance(compiled, str)]
         return str(UnknownWorkflow(name, flaws[0])) if len(flaws) == len(versions) else ""
+
+    def warn_of_refused_inputs(self, specs: Iterable[TriggerSpec]) -> None:
+        """Warn of each trigger whose input a version refuses, once after that version has begun to get new runs."""
+        checked_before = self._checked
+        self._checked = set()
+        for spec in specs:
+            if not isinstance(spec.start, StartWorkflow):
+                continue
+            for version in self._catalog.shares(spec.start.workflow):
+                compiled = self._compiled_workflows.get(version)
+                if not isinstance(compiled, CompiledWorkflow):
+                    continue
+                self._checked.add((spec.name, version))
+                if (spec.name, version) not in checked_before and (flaw := input_flaw(spec, compiled.plan)):
+                    message = "a trigger cannot start a current version of its workflow"
+                    self._table.warn(message, trigger=spec.name, version=version[:12], reason=flaw)
 
     def choose(self, name: str) -> CompiledWorkflow:
         """Pick the version for a new run at random, weighted by the workflow's route.

@@ -24,6 +24,7 @@ from wsaios.scheduler.core.workflows.recovery import state_of
 
 _FIRST_END_STATE: Final = int(StepState.SUCCEEDED)
 SAMPLED_TASKS: Final = 32
+_NAMED_TASKS: Final = 5
 
 
 def run_view(run: Run, account: Statement) -> RunView:
@@ -139,6 +140,7 @@ def _with_items(
         word = (StepState.FAILED if StepState.FAILED in end_states else StepState.CANCELLED).word
     else:
         word = "running"
+    unfinished_tasks = (encode(row.task) for row in items if row.task and not row.ended)
     failures = (_failure(row, tasks) for row in items)
     return msgspec.structs.replace(
         view,
@@ -148,6 +150,7 @@ def _with_items(
         done=len(end_states),
         failed=failed,
         cancelled=cancelled,
+        unfinished_tasks=tuple(islice(unfinished_tasks, _NAMED_TASKS)),
         failed_task=next(map(encode, _failed_tasks(items)), None) if failed else None,
         failure=next((failure for failure in failures if failure is not None), None),
     )
