@@ -8,6 +8,7 @@ from wsaios.system import shell
 
 _FLAGS: Final = {
     "fields": "--field",
+    "from_step": "--from",
     "id_column": "--id",
     "mapping": "--map",
     "params": "--param",

@@ -97,9 +97,6 @@ def _state_of(view: TriggerView) -> str:
 def trigger_fields(view: TriggerView) -> Iterator[str]:
     """Format one trigger, one field per line."""
     start = view.spec.start
-    given = given_of(start)
-    arguments = "" if given is None else msgspec.json.encode(given).decode()
-    options = msgspec.json.encode(start.options).decode() if start.options else None
     yield from fields(
         [
             ("trigger", view.name),
@@ -107,8 +104,8 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
             ("when", when_of(view)),
             ("overlap", view.spec.overlap),
             ("catch up", getattr(view.spec.when, "catch_up", None)),
-            ("starts", f"{_what(start)} {arguments}".strip()),
-            ("options", options),
+            ("starts", _target_of(start)),
+            ("options", _options_of(start) or None),
             ("declared", _utc(view.declared_at)),
             ("next", _utc(view.next_at)),
             ("last for", _utc(view.last_for)),
@@ -134,6 +131,28 @@ def when_of(view: TriggerView) -> str:
     """Describe when a trigger fires."""
     when = view.spec.when
     return f"once {moment(when.at_us):%Y-%m-%d %H:%M:%S} UTC" if isinstance(when, OnTime) else describe_when(when)
+
+
+def replacement_note(before: TriggerView, now: TriggerView) -> str:
+    """Say that a trigger has replaced another of its name, and how that one differed."""
+    pairs = zip(_declaration(before), _declaration(now), strict=True)
+    previously = ", ".join(old for old, new in pairs if old != new) or when_of(before)
+    note = f"updated {now.name} (previously: {previously}); to keep both, use a different --name"
+    return printable(f"{note}, since the same name replaces a trigger")
+
+
+def _declaration(view: TriggerView) -> tuple[str, ...]:
+    spec = view.spec
+    return when_of(view), _target_of(spec.start), f"overlap {spec.overlap}", _options_of(spec.start) or "no options"
+
+
+def _target_of(start: Start) -> str:
+    given = given_of(start)
+    return _what(start) if given is None else f"{_what(start)} {msgspec.json.encode(given).decode()}"
+
+
+def _options_of(start: Start) -> str:
+    return msgspec.json.encode(start.options).decode() if start.options else ""
 
 
 def _what(start: Start) -> str:

@@ -184,6 +184,16 @@ def element_advice(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
             yield f"{amount(step.failed, 'element')} of {step.id} failed; {advice}"
 
 
+def timeout_advice(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
+    """Yield how not to miss an event, if the run has failed and a step's wait has timed out."""
+    for step in steps if view.failure is not None else ():
+        if _only_waited(step) and step.failure is not None and step.failure.kind == "TimedOut":
+            yield (
+                f"an event that is emitted before {step.id} waits is dropped; one that is sent to its run is kept: "
+                'use `wsaios workflow signal RUN EVENT`, or see "Wait for a webhook" in how-to/wait-for-approval.md'
+            )
+
+
 def log_advice(steps: Sequence[StepView], ledger: str | None) -> Iterator[str]:
     """Yield how to read what these steps' commands have printed."""
     at = ledger_flag(ledger)
