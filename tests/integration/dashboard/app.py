@@ -7,6 +7,7 @@ from wsaios import ModelOutput, Scheduler
 
 scheduler = Scheduler(grace_s=0.1, config="wsaios.toml")
 SEEN = set()
+CHARGES = []
 
 
 @scheduler.handler(max_attempts=1)
@@ -35,6 +36,13 @@ async def refund(order: str, context):
     first = await context.wait_for("approval", timeout_s=86_400, show=quote)
     logging.getLogger("shop").warning("the answer was %s", first)
     return [first, await context.wait_for("approval", show="Pay now?")] if first["approved"] else first
+
+
+@scheduler.handler(max_attempts=1)
+async def order(name: str, context):
+    await context.step("charge", CHARGES.append, name)
+    await context.step("receipt", second_time, name)
+    return CHARGES.count(name)
 
 
 @scheduler.handler(lane="narrow")

@@ -178,6 +178,48 @@ def test_a_run_is_approved_and_retried(served, page, key):
     expect(page.locator("main")).to_contain_text(f'"large": {2**60 + 1}')
 
 
+@pytest.mark.regression
+def test_a_durable_step_continues_or_starts_over_after_a_question(served, page, key):
+    http = served.client(key)
+    questions = []
+    page.on("dialog", lambda dialog: questions.append(dialog.message))
+    sign_in(page, key)
+    for button, charges in {"Retry, keeping stored steps": 1, "Retry": 2}.items():
+        definition = {"name": "shop", "steps": [{"id": "pay", "handler": "order", "args": {"name": unique()}}]}
+        run = ok(http.post("/runs", json={"definition": definition}), 201)["id"]
+        finished(http, f"/runs/{run}")
+        page.goto(f"#/tasks/{ok(http.get(f'/runs/{run}/steps'))['items'][0]['task']}")
+        shows_state(page, "failed")
+        expect(page.get_by_role("button", name="Replay")).to_have_count(0)
+        page.goto(f"#/runs/{run}")
+        press(page, button)
+        shows_state(page, "succeeded")
+        assert ok(http.get(f"/runs/{run}"))["result"] == {"pay": charges}
+    assert questions == ["The stored steps of pay will run again, with new idempotency keys. Retry?"]
+
+
+@pytest.mark.regression
+def test_a_run_that_failed_on_its_input_is_retried_on_the_latest_version(served, page, key):
+    http = served.client(key)
+    definition = {"name": "nightly", "steps": [{"id": "score", "handler": "score"}]}
+    assert "warnings" not in ok(http.post("/workflows", json=definition), 201)
+    when = {"on": "event", "event": "go"}
+    start = {"start": "workflow", "workflow": "nightly", "input": {}}
+    ok(http.put("/triggers/night", json={"when": when, "start": start}))
+    (warning,) = ok(http.post("/workflows", json=definition | {"input": {"day": {}}}), 201)["warnings"]
+    assert "the trigger 'night' cannot start nightly v2" in warning
+    assert ok(http.put("/workflows/nightly/route", json={"shares": {2: 100}}))["warnings"] == [warning]
+    ok(http.post("/triggers/night/fire"))
+    assert "warnings" not in ok(http.put("/workflows/nightly/route", json={"shares": {1: 100}}))
+    sign_in(page, key, "#/runs")
+    expect(page.locator("tbody")).to_contain_text("v2 (")
+    page.get_by_role("link", name="nightly").click()
+    expect(page.get_by_role("button", name="Retry")).to_have_text(["Retry on the latest version"])
+    press(page, "Retry on the latest version")
+    shows_state(page, "succeeded")
+    expect(page.locator("main")).to_contain_text("v1 (")
+
+
 def test_a_goal_shows_its_curve(served, page, key):
     goal = {"desc": HTML, "metric": "result.score", "cadence_s": 3600, "strategies": [{"actions": ["score"]}]}
     ok(served.client(key).post("/goals", json=goal), 201)

@@ -118,7 +118,7 @@ export function taskPage({ root, id, signal }) {
     const waits = waiting ? await items("/waits", { task: task.id }) : [];
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at
-      ? !succeeded && action(t("Replay"), `${path}/replay`)
+      ? task.replayable && action(t("Replay"), `${path}/replay`)
       : controls(path, task.state === "paused");
     if (!root.childElementCount) root.append(top, approvals.element, rest);
     update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task)));

@@ -1,0 +1,51 @@
+// The buttons of a workflow run, and the names of its versions. Only what the scheduler would accept is offered.
+
+import { get } from "../lib/api.js";
+import { t } from "../lib/language.js";
+import { hasRole } from "../lib/roles.js";
+import { action, cancelButton, controls } from "../lib/widgets.js";
+
+const HASH_LENGTH = 12;
+
+/** Return a run's workflow with its versions, or null if it is not published. */
+export const publishedWorkflow = (run) =>
+  get(`/workflows/${encodeURIComponent(run.workflow)}`).catch((error) => {
+    if (error.status === 404) return null;
+    throw error;
+  });
+
+/** Return the start of the hash of a run's version, after its number if one of these workflows has it. */
+export function versionText(run, workflows) {
+  const hash = run.version.slice(0, HASH_LENGTH);
+  const published = workflows.flatMap(({ versions }) => versions).find(({ version }) => version === run.version);
+  return published ? `v${published.number} (${hash})` : hash;
+}
+
+function retryButton(label, path, preview, body) {
+  const question =
+    preview.restarted.length > 0 &&
+    t("The stored steps of {0} will run again, with new idempotency keys. Retry?", preview.restarted.join(", "));
+  return action(label, path, { body, question });
+}
+
+async function retryButtons(run, latest, plainLabel, keepLabel) {
+  const path = `/runs/${run.id}/retry`;
+  const { plain, keep_steps } = await get(path, { latest });
+  return [
+    keep_steps?.continued.length > 0 && retryButton(keepLabel, path, keep_steps, { latest, keep_steps: true }),
+    plain && retryButton(plainLabel, path, plain, { latest }),
+  ];
+}
+
+export async function runActions(run, workflow) {
+  const path = `/runs/${run.id}`;
+  if (run.state === "cancelling" || run.state === "succeeded") return null;
+  // At a cap, the run is resumed by raising that cap.
+  if (!run.ended_at) return run.stopped ? cancelButton(path) : controls(path, run.state === "paused");
+  if (!hasRole("operator")) return null;
+  const buttons = await retryButtons(run, false, t("Retry"), t("Retry, keeping stored steps"));
+  const latest = workflow?.versions.findLast(({ number }) => number in workflow.route);
+  if (!latest || latest.version === run.version) return buttons;
+  const labels = [t("Retry on the latest version"), t("Retry on the latest version, keeping stored steps")];
+  return [...buttons, ...(await retryButtons(run, true, ...labels))];
+}
