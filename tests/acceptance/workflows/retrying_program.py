@@ -40,8 +40,9 @@ async def main(url, journal, seed):
 
     async def order(name: str, context: Context):
         for part in PARTS:
-            await context.step(part, effect, f"{name}/{part}", context.key(part))
-            os.write(file, f"stored {name}/{part} {context.key(part)}\n".encode())
+            key = context.key(part)
+            await context.step(part, effect, f"{name}/{part}", key)
+            os.write(file, f"stored {name}/{part} {key}\n".encode())
             await context.sleep(f"after {part}", 0.01)
 
     scheduler = Scheduler(url, settings=Settings(lease_s=1.0))

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.integration.workflows.conftest import until
+from wsaios import Workflow
 
 WORK = {"id": "work", "handler": "echo", "args": {"value": 1}, "max_attempts": 1, "on_failure": "fail_at_end"}
 NOTICE = {"id": "notice", "handler": "echo", "args": {"value": "${steps.work.error}"}, "depends_on": ["work"]}
@@ -57,3 +58,10 @@ async def test_a_clean_up_that_fails_does_not_hide_the_cause(site):
 async def test_a_step_that_is_passed_on_whole_has_no_error_key(site):
     run = await (await site.open()).run_workflow(flow(WORK) | {"output": "${steps.work}"})
     assert await run.result(60) == {"result": 1, "state": "succeeded"}
+
+
+def test_a_definition_without_it_has_the_version_that_release_0_10_gave_it():
+    definition = Workflow("flow")
+    definition.step("a", handler="echo")
+    definition.step("b", handler="echo", on_failure="continue")
+    assert definition.check().version == "1c649844388f091d46d6b3272faee1e7bce8d89b20013b9a26baa66d9471f2e5"
