@@ -54,7 +54,7 @@ class StandbyChanges:
             return
         made_on_standby_us: dict[str, int] = {}
         for epoch in sorted(self._stored[_TAKEOVERS].keys() - before[_TAKEOVERS].keys(), key=int):
-            made_on_standby_us |= self._stored[_TAKEOVERS][epoch]
+            made_on_standby_us |= msgspec.convert(self._stored[_TAKEOVERS][epoch], dict[str, int])
         self._changes.revise(partial(self._reconciled, before, changed_us, made_on_standby_us))
 
     def take_over(self, epoch: int) -> None:
