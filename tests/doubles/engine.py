@@ -115,7 +115,6 @@ class SimEngine:
         self._agenda: list[tuple[int, int, Callable[[SimCall, int], None], SimCall]] = []
         self._calls: dict[AttemptRef, SimCall] = {}
         self._running: dict[SimCall, None] = {}
-        self._seen: set[AttemptRef] = set()
         self._lost: list[Work] = []
         self._queues: dict[str, deque[SimCall]] = {}
         self._active: Counter[str] = Counter()
@@ -202,7 +201,6 @@ class SimEngine:
                 self._admit(work, fresh, now_us)
             else:
                 held = [AttemptRef(attempt.task, attempt.fence) for attempt in fresh]
-                self._seen.update(held)
                 self._pipe.send(WorkerLost(held, "the submission was lost"), now_us)
 
     def stop(self) -> None:
@@ -213,7 +211,6 @@ class SimEngine:
         for part in (
             self._calls,
             self._running,
-            self._seen,
             self._queues,
             self._active,
             self._prefetching,
@@ -246,20 +243,22 @@ class SimEngine:
         if self._injector.roll(Fault.REJECT):
             return Receipt.REJECTED
         if self._injector.roll(Fault.LOSE_SUBMIT):
-            self._lost.append(work)
+            if work not in self._lost:
+                self._lost.append(work)
             return self._injector.rng.choice((Receipt.ACCEPTED, Receipt.UNKNOWN))
         self._admit(work, fresh, now_us)
         return Receipt.UNKNOWN if self._injector.roll(Fault.UNKNOWN) else Receipt.ACCEPTED
 
     def _fresh(self, work: Work) -> list[Attempt]:
         found = {AttemptRef(attempt.task, attempt.fence): attempt for attempt in work.attempts}
-        return [attempt for ref, attempt in found.items() if ref not in self._seen]
+        return [attempt for ref, attempt in found.items() if ref not in self._calls]
 
     def _admit(self, work: Work, attempts: list[Attempt], now_us: int) -> None:
+        if work in self._lost:
+            self._lost.remove(work)
         spec = (self._lanes or {}).get(work.lane)
         call = SimCall(work, attempts, spec.kind if spec is not None else "async")
         for ref in call.refs:
-            self._seen.add(ref)
             self._calls[ref] = call
         self.occupied[work.lane] += 1
         self._queues.setdefault(work.lane, deque()).append(call)

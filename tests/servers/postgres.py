@@ -33,6 +33,7 @@ _ACCESS: Final = f"""\
 host all {GUARDED} 127.0.0.1/32 scram-sha-256
 host all nobody_{GUARDED} 127.0.0.1/32 scram-sha-256
 host all all 127.0.0.1/32 trust
+host replication all 127.0.0.1/32 trust
 """
 
 
@@ -142,6 +143,23 @@ class PostgresServer:
         self.stop(signal.SIGQUIT)
         shutil.rmtree(self._data)
         subprocess.run(["/bin/cp", "-a", str(stopped._data), str(self._data)], check=True)  # noqa: SLF001  # same class
+
+    def replicate(self, primary: "PostgresServer") -> None:
+        """Replace its files by a base backup of a running server, and start as that server's streaming replica."""
+        self.crash()
+        shutil.rmtree(self._data)
+        self._run("pg_basebackup", "-d", primary.url(), "-D", str(self._data), "-R", "--checkpoint=fast", "--no-sync")
+        self.start()
+
+    def fall_behind(self) -> None:
+        """As a replica, receive no more commits."""
+        self._run("psql", self.url(), "-c", "ALTER SYSTEM SET primary_conninfo = ''", "-c", "SELECT pg_reload_conf()")
+        wait = "WHILE EXISTS (SELECT FROM pg_stat_wal_receiver) LOOP PERFORM pg_sleep(0.01); END LOOP"
+        self._run("psql", self.url(), "-c", f"DO $$ BEGIN {wait}; END $$")
+
+    def promote(self) -> None:
+        """Turn a replica into a primary."""
+        self._run("pg_ctl", "promote", "-D", str(self._data))
 
     def crash(self) -> None:
         """End it at once, as a fault of the machine would; what was committed is found again by `start`."""

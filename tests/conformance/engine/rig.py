@@ -103,6 +103,11 @@ class Rig(ABC):
         found = [self.final(ref) for ref in wanted]
         return [end for end in found if isinstance(end, Ended)]
 
+    def lose_reports(self) -> None:
+        """Forget all reports, as a ledger does that loses its last commits."""
+        self.reports.clear()
+        self._finals.clear()
+
     async def began(self, *keys: str) -> None:
         """Wait until handlers were called with these values."""
         await self.until(lambda: all(self.executed[key] for key in keys))

@@ -1,4 +1,4 @@
-"""Submitting: receipts, and each attempt once."""
+"""Submitting: receipts, and no attempt twice at a time."""
 
 from __future__ import annotations
 
@@ -15,21 +15,18 @@ async def test_what_runs_is_accepted_again_and_not_run_twice(rig: Rig, lane: str
     assert await rig.engine.submit([work]) == [ACCEPTED]
     assert await rig.engine.submit([work, work]) == [ACCEPTED, ACCEPTED]
     rig.release()
-    rig.calm()
-    await rig.engine.drain(60)
-    assert await rig.engine.submit([work]) == [ACCEPTED]
     await rig.ends(refs(work))
     assert await rig.engine.drain(60)
     assert rig.executed["once"] <= 1
 
 
-async def test_what_ended_is_accepted_again_and_not_run_twice(exact: Rig, lane: str) -> None:
-    work = exact.work("echo", lane, "once")
-    wanted = await exact.submit(work)
-    await exact.ends(wanted)
-    assert await exact.engine.submit([work]) == [ACCEPTED]
-    assert await exact.engine.drain(60)
-    assert exact.executed["once"] == 1
+async def test_a_finished_attempt_runs_and_is_reported_again(exact: Rig, lane: str) -> None:
+    work = exact.work("echo", lane, "again")
+    await exact.ends(await exact.submit(work))
+    exact.lose_reports()
+    (end,) = await exact.ends(await exact.submit(work))
+    assert end.verdict == Verdict.SUCCEEDED
+    assert exact.executed["again"] == 2
 
 
 async def test_the_same_attempt_twice_in_one_submission_runs_once(exact: Rig, lane: str) -> None:
@@ -40,12 +37,14 @@ async def test_the_same_attempt_twice_in_one_submission_runs_once(exact: Rig, la
     assert exact.executed["once"] == 1
 
 
-async def test_only_the_rows_that_are_new_are_run(exact: Rig, lane: str) -> None:
-    first = exact.work("rows", lane, "a", "b")
-    await exact.ends(await exact.submit(first))
-    second = exact.work("rows", lane, "c")
+async def test_only_the_rows_that_are_not_running_are_started(exact: Rig, lane: str) -> None:
+    first = exact.work("rows_hold", lane, "a", "b")
+    await exact.submit(first)
+    second = exact.work("rows_hold", lane, "c")
     second.attempts = [*first.attempts, *second.attempts]
-    await exact.ends(await exact.submit(second))
+    wanted = await exact.submit(second)
+    exact.release()
+    await exact.ends(wanted)
     assert await exact.engine.drain(60)
     assert exact.executed == {"a": 1, "b": 1, "c": 1}
 

@@ -21,6 +21,7 @@ from wsaios import Scheduler
 from wsaios.definitions.fields import schema_of_fields
 from wsaios.inference.provider_batches import anthropic_api, gemini_api, openai_api, sender
 from wsaios.inference.provider_batches.api import Limits
+from wsaios.inference.provider_batches.job import RunningJob
 from wsaios.kernel.errors import InvalidInput
 
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}
@@ -250,3 +251,18 @@ async def test_an_omitted_field_is_null_but_is_asked_again_under_an_equal_schema
     openai.script = script
     _, _, (row,) = await run([{"prompt": "receipt"}], **options)
     assert row.result == {"shop": "A", "total": total}
+
+
+async def test_a_row_whose_result_the_database_has_lost_is_sent_again(openai, monkeypatch):
+    commit = RunningJob._commit  # noqa: SLF001  # a failover cannot be timed to fall between two of these
+    lost = []
+
+    async def lose_first_result(job, settled, reports):
+        if not lost:
+            lost.append(reports.pop())
+        await commit(job, settled, reports)
+
+    monkeypatch.setattr(RunningJob, "_commit", lose_first_result)
+    view, _, _ = await run(3)
+    assert view.ended == {"succeeded": 3}
+    assert sum(len(job.requests) for job in openai.jobs.values()) == 4

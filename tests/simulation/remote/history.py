@@ -31,11 +31,13 @@ SCENARIOS = {
     "everything": ((*_LEADER, *_WORKER, "reset_broker", "cancel"), _MESSAGES),
     # Only deadly tasks kill workers here, so no other task may fail.
     "poison": (("submit_deadly", "drain_worker", "drain_worker", "stop_leader", "fail_commit"), ("repeat",)),
+    "failover": (("lose_commits", "lose_commits", "fail_commit", "drain_worker"), ("repeat",)),
 }
 MUST_BE_MET = {
     *(f"fault {name}" for name in SCENARIOS["everything"][0]),
     *(f"message {name}" for name in _MESSAGES),
     *("a worker was lost", "an attempt ends under a later leader", "a task runs again", "several rows in one call"),
+    *("a lost attempt starts again", "accepted work is lost", "a change of leader is lost"),
     *("a deadly task fails", "an isolated task succeeds"),
     *("change RUNNING -> LOST", "change RUNNING -> CANCELLED", "change RUNNING -> READY"),
 }
@@ -57,8 +59,10 @@ class History:
         self.runs = Counter()
         self._leader, self._changing = None, asyncio.Lock()
         self._workers, self._faults, self._tasks = [], [], []
-        self._accepted, self._dispatched, self._started = [], {}, set()
+        self._accepted, self._dispatched, self._started = [], {}, Counter()
         self._deadly, self._isolated = set(), set()
+        # By attempt, how often the ledger has lost its start. Each loss allows one more start.
+        self._lost_starts = Counter()
         self._failed = asyncio.get_running_loop().create_future()
 
     async def run(self, turns):
@@ -120,12 +124,14 @@ class History:
 
     def _check_start(self, handler, key):
         require(key in self._dispatched, Check.EFFECTS, "{} started, but was never committed as running", key)
-        require(key not in self._started, Check.ATTEMPT, "{} started twice", key)
-        self._started.add(key)
+        require(self._started[key] <= self._lost_starts[key], Check.ATTEMPT, "{} started twice", key)
+        self.met["a lost attempt starts again"] += self._started[key] > 0
+        self._started[key] += 1
         self.runs[key[0]] += 1
         if self.runs[key[0]] > 1:
             self.met["a task runs again"] += 1
-            require(handler != "once", Check.ONCE, "{} is a second call", key)
+            lost_starts = sum(count for (task, _), count in self._lost_starts.items() if task == key[0])
+            require(handler != "once" or self.runs[key[0]] <= 1 + lost_starts, Check.ONCE, "{} is a second call", key)
             require(self.scenario != "adoption", Check.ATTEMPT, "{} is a second call, but no worker was lost", key)
 
     def _fail(self, error):
@@ -236,6 +242,34 @@ class History:
 
     async def _fail_commit(self):
         self._leader.ledger.fail_next(self.rng.choice(list(CommitFault)))
+
+    async def _lose_commits(self):
+        """Fail over to a replica that lags. It may also lack the last change of leader."""
+        async with self._changing:
+            replica = self.tables.snapshot()
+            if self.rng.random() < 0.2:
+                self.met["a change of leader is lost"] += 1
+                await self._leader.lifecycle.stop()
+                await self._take_over()
+            await asyncio.sleep(self.rng.uniform(0, 3))
+            old = self._leader
+            is_replaced = replica["epoch"] != self.tables.epoch or self.rng.random() < 0.3
+            self._roll_back(replica)
+            old.ledger.disconnect(for_good=is_replaced)
+            if is_replaced:
+                old.end.cut()
+                await old.lifecycle.stop()
+                await self._take_over()
+            # The simulated ledger has no lease, so only a commit makes the leader notice.
+            await self._submit()
+
+    def _roll_back(self, replica):
+        self.tables.restore(replica)
+        self.lives = Lives(self.tables, lines_kept=1000)
+        fences = {task.id: task.fence for task in self.tables.tasks()}
+        self._lost_starts.update((task, fence) for task, fence in self._dispatched if fence > fences.get(task, 0))
+        self.met["accepted work is lost"] += sum(task not in fences for task in self._accepted)
+        self._accepted[:] = [task for task in self._accepted if task in fences]
 
     def _add_worker(self):
         self._workers.append(WorkerNode(self, f"w{len(self._tasks)}"))

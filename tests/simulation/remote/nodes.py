@@ -47,6 +47,12 @@ class _Ledger(SimLedger):
     def holds(self):
         return self._epoch == self.tables.epoch
 
+    def disconnect(self, *, for_good):
+        """Fail the next commit, as after a failover of the database. `for_good` also refuses a reopening."""
+        self._usable = False
+        if for_good:
+            self._epoch = -1
+
     def renew(self):
         if not self.holds():
             raise Fenced(self.name, self._epoch)
@@ -97,7 +103,7 @@ class SchedulerNode:
 
     def error(self, event, reason):
         self.warning(event)
-        expected = "simulated fault" in reason or "took over" in event
+        expected = "simulated fault" in reason or "until the ledger is reopened" in reason or "took over" in event
         self._history.check(lambda: require(expected, Check.STEP, "{}: {}", event, reason))
 
     def _build(self, opening, *, died):

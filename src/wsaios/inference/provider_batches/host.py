@@ -170,7 +170,9 @@ class Host:
                 await self.sleep(_REBUILD_POLL_S)
                 await self.wait_for_core()
                 jobs = self.provider_jobs.open_jobs()
-                if isinstance(action, UpdateJob) and action.reports and jobs.get(action.job.token) == action.job:
+                if not isinstance(action, UpdateJob) or action.close:
+                    continue
+                if action.reports and jobs.get(action.job.token) == action.job:
                     return None
 
     def notify(self) -> None:

@@ -309,7 +309,9 @@ class RunningJob:
         self.job = job
 
     async def _close(self) -> None:
-        await self._host.act(UpdateJob(self.job, close=True))
+        # This affects only rows that still wait for the job, because the database has lost their results.
+        returned: list[Report] = [Returned(*row.ref) for row in self.sent.rows]
+        await self._host.act(UpdateJob(self.job, returned, close=True))
         self._host.notify()
 
     def _warn(self, message: str, **fields: str) -> None:

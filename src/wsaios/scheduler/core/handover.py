@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from wsaios.kernel.ports.engine import AttemptRef, Ended, Freed, Report, Resumed, Returned, Work, WorkerLost
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Report, Resumed, Returned, Work, WorkerLost
 from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Task, keyed
@@ -71,8 +71,11 @@ class Handover:
             executor.slots.leave(ref, None)
         # Until a commit succeeds, it is unknown whether the previous core recorded the attempts that never ran.
         self.never_sent = never_sent | previous.never_sent
+        # An overdue call has reported its outcome. If the ledger has lost that, no other will come.
+        slots = executor.slots
+        unreported = [ref for ref in slots if (call := slots.reservation(ref)) is not None and not call.overdue]
         self.alive = {
-            *executor.slots,
+            *unreported,
             *previous.alive,
             *(ref for report in reports for ref in _ended_by(report)),
         } - self.never_sent
@@ -90,6 +93,7 @@ class Handover:
         executor = table.executor
         effects = table.effects
         self._reserve_adopted_calls(table)
+        table.inherited_attempts.update(self.alive, executor.slots)
         for ref in [*executor.slots]:
             task_id, fence = ref
             task = table.tasks.get(task_id)
@@ -137,4 +141,4 @@ def _ended_by(report: Report) -> list[Ref]:
     """Return the attempts that a report ends."""
     if isinstance(report, WorkerLost):
         return [*report.held]
-    return [(report.task, report.fence)] if isinstance(report, Ended | Freed | Returned) else []
+    return [(report.task, report.fence)] if isinstance(report, Ended | Returned) else []

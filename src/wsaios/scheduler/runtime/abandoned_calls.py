@@ -1,4 +1,8 @@
-"""Cancel the gateway requests whose callers are gone, as after the death of the leader that had their connections."""
+"""Cancel the gateway requests whose callers are gone, as after the death of the leader that had their connections.
+
+A request that starts again, because the database has lost its first start, is cancelled too if its answer has begun.
+Its caller would otherwise get the beginning of one answer and the end of another.
+"""
 
 from typing import Final
 
@@ -44,6 +48,6 @@ def without_abandoned_calls(works: list[Work], queues: ChunkQueues) -> tuple[lis
 
 def _is_abandoned(attempt: Attempt, queues: ChunkQueues) -> bool:
     try:
-        return not queues.is_open(_GATEWAY_ARGUMENTS.decode(attempt.payload).reply_to)
+        return not queues.awaits_answer(_GATEWAY_ARGUMENTS.decode(attempt.payload).reply_to)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False

@@ -86,9 +86,10 @@ class ChunkQueues:
         finally:
             del self._open[queue.address]
 
-    def is_open(self, address: str) -> bool:
-        """Return whether a caller in this process waits at an address."""
-        return address in self._open
+    def awaits_answer(self, address: str) -> bool:
+        """Return whether a caller in this process waits at an address, and has received no chunk yet."""
+        queue = self._open.get(address)
+        return queue is not None and not queue.received
 
     def deliver(self, chunk: Chunk) -> None:
         """Pass a chunk to its reader, or drop it if the reader has left."""

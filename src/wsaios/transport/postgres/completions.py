@@ -42,6 +42,7 @@ class CompletionListener:
         self._seen_s = float("-inf")
         self._owner: Holder | None = None
         self._clean = True
+        self._lost_sessions = 0
         self.answers: dict[int, asyncio.Future[bytes]] = {}
 
     @asynccontextmanager
@@ -122,11 +123,18 @@ class CompletionListener:
                 continue
             try:
                 await self._poll()
+                self._report_new_session()
             except LedgerUnavailable:
                 await asyncio.sleep(_POLL_S / 4)
                 self._wakeup.wake()
             except WsaiosError as error:
                 self._waiters.fail(error)
+
+    def _report_new_session(self) -> None:
+        """After a reconnection, have all callers look up their work again. What a failover has lost never finishes."""
+        if self._lost_sessions != self.link.lost_sessions:
+            self._lost_sessions = self.link.lost_sessions
+            self._waiters.missed()
 
     async def _poll(self) -> None:
         if self.answers:

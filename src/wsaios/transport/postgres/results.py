@@ -1,5 +1,6 @@
 """Task results for a client of a PostgreSQL ledger."""
 
+from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ports.events import Closed
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -31,11 +32,18 @@ class Results:
             UnknownTask: the task does not exist.
             LedgerUnavailable: the database is unreachable.
         """
+        has_waited = False
         while True:
             future = self._waiters.task(task_id)
             try:
                 closed = await self.ended(task_id) or await future
+            except LedgerUnavailable:
+                if not has_waited:
+                    raise
+                # The listener resolves the future when the database is back.
+                closed = await future
             finally:
                 self._waiters.drop(task_id, future)
             if closed is not None:
                 return result_of(closed)
+            has_waited = True

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from tests.unit.engines.local.running import LANES, running
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.local import Handlers, LocalEngine
-from wsaios.engines.local.tracker import REMEMBERED
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
 
 
@@ -69,20 +68,6 @@ async def test_a_handler_that_is_registered_later_is_known() -> None:
         assert await served.engine.submit([work]) == [Receipt.REJECTED]
         served.handlers.add("later", nothing)
         assert (await served.ends(work))[0].verdict == Verdict.SUCCEEDED
-
-
-async def test_what_ended_long_ago_is_forgotten() -> None:
-    async with running() as served:
-        served.handlers.add("nothing", nothing)
-        first = served.work("nothing")
-        await served.ends(first)
-        for _ in range(3):
-            await served.submit(*[served.work("nothing") for _ in range(REMEMBERED)])
-            assert await served.engine.drain(60)
-        before = len(served.reports)
-        await served.submit(first)
-        assert await served.engine.drain(60)
-        assert len(served.reports) == before + 1
 
 
 async def test_time_limits_that_were_not_needed_leave_nothing_behind() -> None:

@@ -109,6 +109,10 @@ SELECT
     lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us, clean
 FROM owner;
 
+-- name: owner_clock
+-- Select the time of the latest commit or change of owner.
+SELECT clock_us FROM owner;
+
 -- name: owner_leased
 -- Check whether an owner has a lease that has not expired.
 SELECT EXISTS (SELECT FROM owner WHERE lease_until_us > (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
