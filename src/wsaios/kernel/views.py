@@ -141,6 +141,7 @@ class BatchView(msgspec.Struct, frozen=True):
             batch has neither, and for a viewer.
         parent: The id of the task that started it.
         model_versions: The models that have answered its rows, as their providers name them, and on which days.
+        openai_job: Whether it came through ``/v1/batches``.
     """
 
     id: str
@@ -163,6 +164,7 @@ class BatchView(msgspec.Struct, frozen=True):
     prompt_start: str | None = None
     parent: str | None = None
     model_versions: tuple[ModelVersion, ...] = ()
+    openai_job: bool = False
 
     @property
     def done(self) -> int:
