@@ -186,6 +186,9 @@ def restart_server(number, leaving, staying, *, is_owner, deployment, gates, poo
         # It has no request left, but it runs the rows and the standby's call that came through the ledger.
         with pytest.raises(subprocess.TimeoutExpired):
             leaving.process.wait(1)
+        deployment.call(staying, f"streamed beside the rows {number}")
+        deployment.call_without_stream(staying, f"whole beside the rows {number}")
+        assert "cannot pass streams on" not in staying.output
     gates.open[queued].set()
     calls[2].result()
     assert leaving.process.wait() == 0

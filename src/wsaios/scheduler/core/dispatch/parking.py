@@ -4,7 +4,7 @@ from typing import Final
 
 from wsaios.kernel.limit import MANY, NEVER
 from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import Shard, Task
+from wsaios.kernel.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.filters import FilterResult, Filters
@@ -94,6 +94,25 @@ class Parking:
         for window in list(self._executor.windows.values()):
             if window.parked == reason:
                 self._executor.unpark(window)
+
+    def wake_for_gateway_requests(self) -> None:
+        """During a stop, unpark the windows that have a gateway request, and set aside the tasks before it."""
+        executor = self._executor
+        for window in list(executor.windows.values()):
+            if self._pauses.leaves_to_next_leader(window.shard):
+                continue
+            tasks = window.front(len(window) + 1)
+            requests = [task for task in tasks if task.body.flags & Flag.TRANSIENT]
+            if not requests:
+                continue
+            for task in tasks[: tasks.index(requests[-1]) + 1]:
+                window.take(1, self._table.now_us)
+                if not task.body.flags & Flag.TRANSIENT:
+                    executor.unfit[task.id] = "the scheduler is stopping"
+            for request in requests:
+                window.add(request)
+            if window.parked is Parked.STOPPING:
+                executor.unpark(window)
 
     def wake_for_kept_slots(self) -> None:
         """Unpark the windows that wait behind calls with `keep_slot`, if one of them now has room."""
