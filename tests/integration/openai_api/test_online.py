@@ -250,6 +250,7 @@ def test_a_providers_error_keeps_its_status_however_often_it_comes(client, provi
     for stream in (False, True) * (1 if status == 429 else 6):
         error = refused(status, ask, client, prompt, stream=stream)
         assert (error.code, error.param, error.type) == ("their_code", "x", "theirs")
+        assert ("this service's key, not yours" in error.message) == (status == 401)
     assert provider.prompts.count(prompt) == (2 if status == 429 else 12)
 
 

@@ -10,6 +10,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from wsaios.kernel.errors import WsaiosError
+from wsaios.scheduler.api.ledger_outages import retry_in_outage
 from wsaios.scheduler.api.updates import Kind, Update, updates
 from wsaios.server.rest.online_calls import KEEP_ALIVE_S
 from wsaios.server.rest.problems import problem_of
@@ -55,7 +56,7 @@ class _EventStream(Response):
         await write(_event("update", self._first))
         try:
             async for update in self._rest:
-                await self._call.authenticate_again()
+                await retry_in_outage(self._call.authenticate_again)
                 await write(KEEP_ALIVE if update is None else _event("update", update))
         except WsaiosError as error:
             await write(_event("error", problem_of(error)))
