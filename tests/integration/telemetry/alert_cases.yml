@@ -70,3 +70,36 @@ tests:
         exp_samples:
           - { labels: '{alertname="WsaiosModelDown", model="down"}', value: 1 }
           - { labels: '{alertname="WsaiosModelEndpointDown", model="partly"}', value: 1 }
+  - interval: 15s
+    input_series:
+      - { series: 'wsaios_leader{job="w"}', values: 1x40 }
+      - { series: 'wsaios_tasks_finished_total{job="w", handler="broken", state="failed"}', values: 0+1x40 }
+      - { series: 'wsaios_tasks_finished_total{job="w", handler="broken", state="succeeded"}', values: 70x40 }
+      - { series: 'wsaios_model_consecutive_failures{job="w", model="refused"}', values: 0+3x40 }
+      - { series: 'wsaios_worker_connected{job="w", instance="alone"}', values: 0x40 }
+      - { series: 'wsaios_worker_connected{job="other", instance="cut"}', values: 0x40 }
+      - { series: 'wsaios_worker_connected{job="other", instance="heard"}', values: 1x40 }
+      - { series: 'wsaios_alerts_firing{job="w", name="latency"}', values: 1x40 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="WsaiosHandlerFailing", job="w", handler="broken"}', value: 1 }
+          - { labels: '{alertname="WsaiosModelFailing", job="w", model="refused"}', value: 1 }
+          - { labels: '{alertname="WsaiosWorkersCutOff", job="w"}', value: 1 }
+          - { labels: '{alertname="WsaiosWorkerCutOff", job="other", instance="cut"}', value: 1 }
+          - { labels: '{alertname="WsaiosSchedulerAlert", job="w", name="latency"}', value: 1 }
+  # A healthy service, with some bad requests, a takeover and a short peak, fires nothing at any time.
+  - interval: 15s
+    input_series:
+      - { series: 'wsaios_leader{job="w"}', values: 1x40 }
+      - { series: 'wsaios_tasks_finished_total{job="w", handler="busy", state="failed"}', values: 0+1x40 }
+      - { series: 'wsaios_tasks_finished_total{job="w", handler="busy", state="succeeded"}', values: 0+9x40 }
+      - { series: 'wsaios_tasks_finished_total{job="w", handler="rare", state="failed"}', values: 0x10 1x30 }
+      - { series: 'wsaios_model_consecutive_failures{job="w", model="idle"}', values: 0x10 6x30 }
+      - { series: 'wsaios_worker_connected{job="w", instance="only"}', values: 1x10 0x3 1x26 }
+      - { series: 'wsaios_alerts_firing{job="w", name="latency"}', values: _x10 1x4 stale }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[10m])
+        eval_time: 10m
+        exp_samples: []

@@ -21,6 +21,9 @@ from tests.servers.wsaios_serve import ADMIN_KEY, ROOT, Served
 
 MONITORING = ROOT / "deploy" / "monitoring"
 PAID = "tests.integration.telemetry.scraping:paid"
+CONNECTED = "wsaios_worker_connected"
+"""Only workers have this metric, and Prometheus scrapes none here."""
+WORKFLOW = {"name": "pay", "steps": [{"id": "pay", "handler": PAID, "max_attempts": 1}]}
 
 
 @contextmanager
@@ -54,24 +57,31 @@ def test_promtool_accepts_the_metrics_and_rules_and_every_panel_has_data(tmp_pat
     queries = [target["expr"] for panel in panels for target in panel["targets"]]
     queries = [each.replace("$job", "wsaios").replace("$__rate_interval", "1m") for each in queries]
     # A rule about a misspelt metric would never fire.
-    queries += set(re.findall(r"wsaios_\w+", (MONITORING / "alerts.yml").read_text()))
+    queries += set(re.findall(r"wsaios_\w+", (MONITORING / "alerts.yml").read_text())) - {CONNECTED}
     queries.append('wsaios_workers{lane="far", state="active"} == 1')
     (tmp_path / "redis").mkdir()
     with served_redis(tmp_path / "redis") as redis, Cluster(tmp_path, redis.url, "far") as cluster:
         worker = cluster.worker("--slots", 3, "--metrics-port", 0)
         with (tmp_path / "wsaios.toml").open("a") as config:
             config.write('\n[models.never-called]\nbase_url = "http://127.0.0.1:1/v1"\n')
-        server = cluster.enter_context(Served(tmp_path, "--handler", PAID))
+            config.write("[alerts.utilization]\nabove = 0\nfor_s = 0\n")
+        server = cluster.enter_context(Served(tmp_path, "--handler", PAID, "--handler", "asyncio:sleep"))
         http = cluster.enter_context(prometheus(tmp_path / "prometheus", server.url.removeprefix("http://")))
+        server.http.post("/workflows", json=WORKFLOW).raise_for_status()
+        # A slot in use sets off an alert of the scheduler.
+        sleeping = submit(server.http, "asyncio:sleep", {"delay": 300})
         until_s = time.monotonic() + TIMEOUT_S
         while queries := [each for each in queries if not has_data(http, each)]:
             assert time.monotonic() < until_s, queries
             finished(server.http, f"/tasks/{submit(server.http, PAID, max_attempts=1)}")
+            server.http.post("/runs", json={"workflow": "pay"}).raise_for_status()
             time.sleep(0.5)
+        server.http.post(f"/tasks/{sleeping}/cancel").raise_for_status()
         promtool("check", "metrics", text=server.http.get(f"{server.url}/metrics").raise_for_status().text)
         text = server.client(None).get(re.search(r"metrics at (\S+)", worker.output)[1]).raise_for_status().text
         ready = re.search(r"metrics at (\S+)/metrics", worker.output)[1] + "/readyz"
         assert server.client(None).get(ready).json() == {"status": "ok"}
     promtool("check", "metrics", text=text)
+    assert parse(text)[CONNECTED] == 1
     assert parse(text)['wsaios_slots{lane="far"}'] == 3
     assert parse(text)['wsaios_consumer_utilization{lane="far"}'] == 0

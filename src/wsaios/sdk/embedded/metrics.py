@@ -10,6 +10,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.ports.telemetry import HookCounts, ModelLoad
 from wsaios.monitoring.metrics.counts import Counts
 from wsaios.monitoring.metrics.exposition import scheduler_text
+from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.scheduler.service.admin.gauges import GaugeReader
 from wsaios.sdk.embedded.loop_binding import LoopBinding, on_scheduler_loop
 
@@ -21,13 +22,13 @@ class Metrics:
         self,
         wiring: Wiring,
         home: LoopBinding,
-        desired_replicas: Callable[[], dict[str, int]],
+        monitor: Monitor,
         hooks: HookCounts,
         endpoint_health: Callable[[str], list[str]],
     ) -> None:
         self._hooks = hooks
         self._endpoint_health = endpoint_health
-        self._desired_replicas = desired_replicas
+        self._monitor = monitor
         self.home = home
         self.ports = AsyncExitStack()
         self.others: list[Callable[[], list[Any]]] = []
@@ -41,7 +42,12 @@ class Metrics:
         """Return the metrics in Prometheus's text format."""
         gauges = await self._reader.gauges()
         health = {name: self._endpoint_health(name) for name in gauges.models}
-        gauges = replace(gauges, desired_replicas=self._desired_replicas(), endpoint_health=health)
+        gauges = replace(
+            gauges,
+            desired_replicas=self._monitor.desired_replicas(),
+            alerts=self._monitor.firing_counts(),
+            endpoint_health=health,
+        )
         return scheduler_text(gauges, self._counts, self._hooks, [metric for read in self.others for metric in read()])
 
     @on_scheduler_loop
