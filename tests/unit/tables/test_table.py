@@ -4,6 +4,7 @@ import gzip
 import io
 import json
 import os
+import zipfile
 from datetime import datetime
 from decimal import Decimal
 
@@ -297,3 +298,10 @@ def test_parquet_values_become_json_values():
     assert values(opened(stream.getvalue(), "upload")) == [expected]
     with pytest.raises(InputError, match="not a readable Parquet file"):
         values(opened(stream.getvalue()[:-50], "in.parquet"))
+
+
+def test_a_word_file_is_not_called_a_damaged_workbook():
+    with zipfile.ZipFile(stream := io.BytesIO(), "w") as archive:
+        archive.writestr("word/document.xml", "<document/>")
+    with pytest.raises(InputError, match="a Word document, not a table"):
+        values(opened(stream.getvalue(), "letter.docx"))
