@@ -17,6 +17,7 @@ spec:
     spec:
       serviceAccountName: wsaios
       enableServiceLinks: false
+      shareProcessNamespace: true  # so that it is not PID 1, which inherits orphaned processes
       securityContext:
         runAsNonRoot: true
         runAsUser: 999

@@ -66,6 +66,21 @@ def test_manifests_pass_strict_validation(resources):
     assert done.stdout.count(" passed for resource ") == len(resources) > 0, done.stdout
 
 
+def test_no_command_runs_as_pid_1(pods, services):
+    assert all(pod["shareProcessNamespace"] for pod in pods.values())
+    assert all(service["init"] for service in services.values() if "build" in service)
+
+
+def test_the_guide_creates_the_secret_that_pods_read_and_a_valid_egress_rule(pods, tmp_path):
+    guide = (ROOT / "docs/how-to/deploy.md").read_text()
+    for name in ("scheduler", "worker"):
+        (source,) = pods[name]["containers"][0]["envFrom"]
+        assert f"create secret generic {source['secretRef']['name']} " in guide
+    policy = tmp_path / "policy.yaml"
+    policy.write_text(re.search(r"```yaml\n(apiVersion.*?)```", guide, re.DOTALL)[1])
+    assert " passed for resource " in validate(policy).stdout
+
+
 def test_a_misspelt_field_fails_validation(tmp_path):
     misspelt = tmp_path / "worker.yaml"
     misspelt.write_text((DEPLOY / "kubernetes/base/worker.yaml").read_text().replace("runAsNonRoot", "runAsNonroot"))
@@ -168,6 +183,7 @@ def test_the_image_copies_files_and_installs_extras_that_exist():
     [extras] = dockerfile("ARG")
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert set(extras.removeprefix("EXTRAS=").split(",")) <= set(declared)
+    assert "prices" in extras.split(","), "without it, no cost quota limits a hosted model"
 
 
 async def test_a_workers_probes_answer_on_its_metrics_port(pods, services):
