@@ -164,7 +164,14 @@ def test_the_parts_of_a_failed_row_are_exported_without_a_call(command, provider
     ]
     assert sum("filtered" in message for (message,) in read("parts.csv", "error")) == 1
     assert not provider.requests
-    assert re.search(rf"rows:? +3\nparts:? +{len(PARTS)}\nparts succeeded", command("batch", "status", batch))
+
+
+def test_the_status_names_parts_and_keeps_the_lines_that_scripts_read(command, provider):
+    provider.script = lambda request: error(400, "filtered") if "Line 29" in prompt_of(request) else None
+    batch = re.search(r"batch_\w+", command(*RUN, status=1))[0]
+    lines = {" ".join(line.split()) for line in command("batch", "status", batch).splitlines()}
+    assert {f"succeeded {len(PARTS) - 1}", "failed 1", "to go 0"} <= lines
+    assert f"rows {len(PARTS)} parts of 3 rows; the counts below are of parts" in lines
 
 
 def test_exported_parts_are_no_formulas(command):
