@@ -22,6 +22,7 @@ import {
   link,
   table,
 } from "../lib/widgets.js";
+import { hasParts } from "./batch/parts.js";
 import { argumentsCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 
 const STATES = [
@@ -78,7 +79,7 @@ const whyCard = (why) =>
     ),
   );
 
-const taskFacts = (task) =>
+const taskFacts = (task, batch) =>
   facts(
     [t("Name"), task.name !== task.handler && task.name],
     [t("Handler"), task.handler],
@@ -88,7 +89,7 @@ const taskFacts = (task) =>
     [t("Attempts"), task.attempt || null],
     [t("Parent"), workLink(task.parent)],
     [t("Batch"), link("batches", task.batch)],
-    [t("Row"), task.row],
+    [batch && hasParts(batch) ? t("Part") : t("Row"), task.row],
     [t("Submitted"), moment(task.accepted_at)],
     [t("Latency"), task.ended_at && latency(task)],
     [t("Progress"), task.progress !== null && percent(task.progress)],
@@ -103,8 +104,10 @@ export function taskPage({ root, id, signal }) {
   const path = `/tasks/${id}`;
   const [top, approvals, rest] = [h("div"), inbox(), h("div")];
   let asked = null;
+  let batch = null;
   return follow(path, signal, async () => {
     const task = await get(path);
+    if (task.batch) batch ??= await ifAllowed(get(`/batches/${task.batch}`));
     // Arguments can be large, and change only when the task moves on to another handler.
     if (asked?.handler !== task.handler)
       asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
@@ -121,7 +124,7 @@ export function taskPage({ root, id, signal }) {
       ? task.replayable && action(t("Replay"), `${path}/replay`)
       : controls(path, task.state === "paused");
     if (!root.childElementCount) root.append(top, approvals.element, rest);
-    update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task)));
+    update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task, batch)));
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
     update(
       rest,

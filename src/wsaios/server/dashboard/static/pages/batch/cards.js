@@ -8,7 +8,7 @@ import { hasRole } from "../../lib/roles.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
 import { raiseCapsForm } from "./caps.js";
-import { countLabel, rowTitle } from "./parts.js";
+import { countLabel, hasParts, rowTitle } from "./parts.js";
 
 export const GROUPED_ERRORS = 500;
 
@@ -32,6 +32,13 @@ const stopReasons = () => ({
   cheap_model: t("The cheap model cannot be used."),
 });
 
+const stopReasonsOfParts = () => ({
+  ...stopReasons(),
+  cap: t("It has reached its cap. Raise the cap to go on; finished parts are not paid for again."),
+  refused: t("The provider refused all of the first parts for the same reason."),
+  unusable: t("None of the first parts gave a usable answer."),
+});
+
 /** Return whether a batch has paused at its own cap, so that it can go on only under a higher one. */
 export const isAtCap = (batch) => batch.stopped?.reason === "cap" && !batch.finished;
 
@@ -39,10 +46,11 @@ export const isAtCap = (batch) => batch.stopped?.reason === "cap" && !batch.fini
 export function statusCard(batch, hold, { changeable = true } = {}) {
   if (batch.stopped) {
     const { reason, message } = batch.stopped;
+    const reasons = hasParts(batch) ? stopReasonsOfParts() : stopReasons();
     const raisable = changeable && hasRole("operator") && isAtCap(batch);
     return attention(
       t("Why it stopped"),
-      h("p", {}, stopReasons()[reason]),
+      h("p", {}, reasons[reason]),
       // The form has the amounts of a cap's message already, with their currency.
       !raisable && h("pre", {}, serverText(message)),
       raisable && raiseCapsForm(batch, currencyOf(batch.handler)),
@@ -50,13 +58,16 @@ export function statusCard(batch, hold, { changeable = true } = {}) {
   }
   if (!hold || batch.paused) return null;
   if (hold.outage) {
-    const words = t(
-      "The provider is down. The rows are held for up to {0}, and go on when it answers.",
-      duration(batch.definition.outage_timeout_s),
-    );
+    const timeout = duration(batch.definition.outage_timeout_s);
+    const words = hasParts(batch)
+      ? t("The provider is down. The parts are held for up to {0}, and go on when it answers.", timeout)
+      : t("The provider is down. The rows are held for up to {0}, and go on when it answers.", timeout);
     return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, serverText(hold.outage)));
   }
-  if (hold.retry) return attention(t("Some rows will be retried"), h("pre", {}, serverText(hold.retry)));
+  if (hold.retry) {
+    const title = hasParts(batch) ? t("Some parts will be retried") : t("Some rows will be retried");
+    return attention(title, h("pre", {}, serverText(hold.retry)));
+  }
   return (
     hold.waiting &&
     hold.waiting.waits_for !== "nothing" &&
@@ -196,10 +207,18 @@ export function providerCard(batch) {
         [t("Progress"), (each) => bar({ running: each.done }, each.rows), "wide"],
         [countLabel(batch), (each) => `${number(each.done)} / ${number(each.rows)}`, "number"],
       ],
-      note(t("No rows have been sent to the provider's batch API.")),
+      note(
+        hasParts(batch)
+          ? t("No parts have been sent to the provider's batch API.")
+          : t("No rows have been sent to the provider's batch API."),
+      ),
     ),
     definition.finish_within_s &&
-      note(t("Rows are sent directly if that is needed to finish within {0}.", duration(definition.finish_within_s))),
+      note(
+        hasParts(batch)
+          ? t("Parts are sent directly if that is needed to finish within {0}.", duration(definition.finish_within_s))
+          : t("Rows are sent directly if that is needed to finish within {0}.", duration(definition.finish_within_s)),
+      ),
   );
 }
 
@@ -229,5 +248,9 @@ export const errorsCard = (batch, tasks, total) =>
       [t("Example"), ({ example }) => link("tasks", example.id, rowTitle(batch, number(example.row)))],
     ]),
     tasks.length === GROUPED_ERRORS &&
-      note(t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total))),
+      note(
+        hasParts(batch)
+          ? t("Counted over the last {0} of {1} failed parts.", number(tasks.length), number(total))
+          : t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total)),
+      ),
   );

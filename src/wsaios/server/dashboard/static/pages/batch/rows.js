@@ -90,6 +90,11 @@ function inputNames(batch, rows) {
   return [...names].sort((a, b) => rank(a) - rank(b));
 }
 
+function inputFacts(batch, input) {
+  const shown = Object.entries(input).filter(([name]) => name !== SPLIT || !hasParts(batch));
+  return facts(...shown.map(([name, value]) => [inputLabel(name), shortened(text(value), 2000)]));
+}
+
 async function showRow(batch, row) {
   const given = await argumentsOf(row);
   const messages = isModel(batch) && messagesOf(given);
@@ -114,12 +119,7 @@ async function showRow(batch, row) {
     messages ? part(t("Prompt"), conversation(messages)) : part(t("Arguments"), given && block(given)),
     part(t("Thinking"), row.thinking && block(row.thinking)),
     part(row.model ? t("Answer of {0}", row.model) : t("Answer"), row.state === "succeeded" && block(row.result)),
-    part(
-      t("Input"),
-      batch.stores_columns &&
-        row.input &&
-        facts(...Object.entries(row.input).map(([name, value]) => [name, shortened(text(value), 2000)])),
-    ),
+    part(t("Input"), batch.stores_columns && row.input && inputFacts(batch, row.input)),
   );
   document.body.append(dialog);
   addEventListener("hashchange", () => dialog.close(), { once: true });
@@ -208,6 +208,10 @@ export function rowTable(batch, { items: rows, fields }) {
       ),
     ),
     all.length > inputs.length &&
-      note(t("The details of a row and the download have all {0} input columns.", all.length)),
+      note(
+        hasParts(batch)
+          ? t("The details of a row's first part and the download have all input columns.")
+          : t("The details of a row and the download have all {0} input columns.", all.length),
+      ),
   );
 }
