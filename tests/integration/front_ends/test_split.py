@@ -201,6 +201,13 @@ def test_quiet_runs_report_repeats_and_conflicts(command, provider, capfd):
     assert rows[0]["names"] == ["Ann"] * len(cut(TEXTS["a"], 200))
 
 
+def test_split_at_warns_of_the_long_texts_that_lack_it(provider, capsys):
+    text = "Room 1?\nIt is free.\n\n" * 12
+    texts = [text, "Short.", text.replace("\n", "\r"), text.replace("\n\n", "\n \n")]
+    ask([{"text": text} for text in texts], split_at="\n\n", quiet=True)
+    assert re.search(r"missing from 2 of 3 long texts, first in row 3\b", capsys.readouterr().err)
+
+
 def test_split_at_makes_another_batch_and_warns_if_it_is_in_no_text(provider, capsys):
     rows = [{"text": "".join(f"Room {number}?\nIt is free.\n\n" for number in range(40))}]
     ask(rows, split_at="nn", quiet=True)
