@@ -107,7 +107,8 @@ export function taskPage({ root, id, signal }) {
   let batch = null;
   return follow(path, signal, async () => {
     const task = await get(path);
-    if (task.batch) batch ??= await ifAllowed(get(`/batches/${task.batch}`));
+    // The batch only chooses a label, so the task is shown even if it cannot be read.
+    if (task.batch) batch ??= await get(`/batches/${task.batch}`).catch(() => null);
     // Arguments can be large, and change only when the task moves on to another handler.
     if (asked?.handler !== task.handler)
       asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
