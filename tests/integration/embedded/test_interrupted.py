@@ -89,6 +89,11 @@ async def test_a_process_is_interrupted_three_times_at_most(url: str, tmp_path: 
             assert await (await scheduler.submit("answers", priority=60)).result(timeout_s=20) == "here"
         await eventually(lambda: began(marks) == 4)
         last = await scheduler.submit("answers", priority=60)
+        rule = "has been preempted 3 times, and may not be preempted again"
+        why = await last.why()
+        assert why.detail.endswith(f"{bulk.id} {rule}")
+        assert why.starts_in_s is None
+        assert (await bulk.why()).detail.endswith(f"it {rule}")
         stop.touch()
         assert await bulk.result(timeout_s=20) == 1
         assert await last.result(timeout_s=20) == "here"

@@ -21,6 +21,7 @@ from wsaios.scheduler.service.inspection import explain, explain_start, explain_
 from wsaios.scheduler.service.inspection.explain import Blocker
 from wsaios.scheduler.service.inspection.explain_models import awaited_provider
 from wsaios.scheduler.service.inspection.explain_order import why_in_queue
+from wsaios.scheduler.service.inspection.explain_preemption import with_preemption_limit
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 AHEAD_COUNTED: Final = 10_000
@@ -54,6 +55,8 @@ class WhyExplainer:
             why = await self._why_waiting(view, task)
         else:
             why = await self._why_suspended(core, view, task, suspension)
+        if core is not None:
+            why = with_preemption_limit(core, why, task, view.shard, lane_of_task(core, view))
         deadline_us = task.body.deadline_us
         if deadline_us is not None:
             in_time = None
