@@ -15,6 +15,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
         prompt_tokens, prompt_bytes: How many tokens the server has read of the prompt, and how long its text was. Both
             are 0 unless the count could be a context length.
         omits_fields: Whether a null in the answer does not come from the model, which left that field out.
+        fallback: The model that gave it in place of the one that was asked, in degraded mode; otherwise empty.
     """
 
     endpoint: str = ""
@@ -25,6 +26,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
     prompt_tokens: int = 0
     prompt_bytes: int = 0
     omits_fields: bool = False
+    fallback: str = ""
 
 
 class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -1,5 +1,6 @@
 import pytest
 
+from wsaios.config.alerts import fallback_warning
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import InputError
 
@@ -37,3 +38,20 @@ def test_an_invalid_table_is_refused_with_its_key(tmp_path, text, error):
     with pytest.raises(InputError, match=error) as raised:
         read(tmp_path, text)
     assert "hidden" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "rule, table",
+    [
+        ("", ""),
+        ("latency.above = 500", "[alerts.latency]"),
+        ("latency = { above = 500, batches = false }", ""),
+        ("latency = { batches = false, lanes.gpu.above = 9 }", "[alerts.latency.lanes.gpu]"),
+        ("queue_length = { above = 9, degrades = false }", ""),
+        ("utilization = { above = 0.5, degrades = true }", "[alerts.utilization]"),
+    ],
+)
+def test_a_warning_names_each_rule_by_which_a_batch_brings_in_the_fallback(tmp_path, rule, table):
+    warning = fallback_warning(read(tmp_path, f"degrade.fallback_models.large = 'small'\n{rule}"))
+    assert warning.rpartition("set batches = false in ")[2] == table
+    assert not fallback_warning(read(tmp_path, f"degrade = {{}}\n{rule}"))
