@@ -21,7 +21,6 @@ MOVED: Final = {
     "docs/how-to/run-an-openai-batch-file.md": "docs/how-to/call-a-model.md",
     "docs/how-to/run-copies.md": "docs/how-to/run-workers.md",
     "docs/how-to/run-on-ray.md": "docs/how-to/run-on-a-cluster.md",
-    "docs/how-to/serve-your-own-models.md": "docs/how-to/use-the-openai-api.md",
     "docs/how-to/share-state-and-relations.md": "docs/how-to/pursue-goals.md",
     "docs/how-to/survive-a-crash.md": "docs/how-to/use-transactions.md",
     "docs/how-to/trace-and-log.md": "docs/how-to/monitor.md",

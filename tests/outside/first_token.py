@@ -1,6 +1,6 @@
 """Time a chat's first token on a real llama.cpp with four slots: idle, beside a batch, and after the server's restart.
 
-The service has the configuration of docs/how-to/use-the-openai-api.md. This fails if a chat waits for a row.
+The service has the configuration of docs/how-to/serve-your-own-models.md. This fails if a chat waits for a row.
 
 Usage: ``python -m tests.outside.first_token``
 """
@@ -31,7 +31,7 @@ _CHAT = "/v1/chat/completions"
 
 def configuration(url):
     """Return the how-to's configuration for one model server, with this server's address."""
-    _, section = HOW_TO.read_text(encoding="utf-8").split("## Serve your own models")
+    _, section = HOW_TO.read_text(encoding="utf-8").split("## One server")
     return re.search(r"```toml\n(.*?)```", section, re.DOTALL)[1].replace("http://127.0.0.1:8080/v1", url)
 
 

@@ -11,8 +11,8 @@ from tests.integration.openai_api.online_provider import Provider
 from tests.polling import until
 from tests.servers.wsaios_serve import ROOT, Served
 
-HOW_TO = (ROOT / "docs" / "how-to" / "use-the-openai-api.md").read_text(encoding="utf-8")
-ONE_NAME, TWO_NAMES, TWO_SERVERS = re.findall(r"```toml\n(.*?)```", HOW_TO, re.DOTALL)
+HOW_TO = (ROOT / "docs" / "how-to" / "serve-your-own-models.md").read_text(encoding="utf-8")
+TWO_SERVERS, ONE_NAME, TWO_NAMES, WEIGHTS = re.findall(r"```toml\n(.*?)```", HOW_TO, re.DOTALL)
 
 
 @pytest.mark.slow
@@ -21,7 +21,7 @@ ONE_NAME, TWO_NAMES, TWO_SERVERS = re.findall(r"```toml\n(.*?)```", HOW_TO, re.D
     [
         (ONE_NAME, {"model": "chat", "service_tier": "flex"}, [3, 0]),
         (TWO_NAMES, {"model": "tools"}, [3, 0]),
-        (TWO_SERVERS, {"model": "chat", "service_tier": "flex"}, [4, 3]),
+        (TWO_SERVERS + WEIGHTS, {"model": "chat", "service_tier": "flex"}, [3, 3]),
     ],
     ids=["one name", "two names", "two servers"],
 )
