@@ -38,6 +38,14 @@ def ledger_flag(url: str | None) -> str:
     return f" --ledger {shell.quote(name)}"
 
 
+def leave_deleted_folder(origin: Path) -> None:
+    """Change to `origin` if the working directory has been deleted, such as a temporary one that a step has entered."""
+    try:
+        Path.cwd()
+    except FileNotFoundError:
+        os.chdir(origin)
+
+
 def lanes_from(folder: Path) -> tuple[LaneSpec, ...]:
     """Return lanes for `Settings` whose worker processes start in `folder`.
 

@@ -335,6 +335,17 @@ def test_a_coroutine_that_uses_the_state_between_two_leaders_is_repeated_without
 
 
 @pytest.mark.regression
+def test_an_interrupted_at_most_once_step_is_not_said_to_start_again(terminal, leader):
+    second = start_holding(terminal, {"id": "query", "handler": "jobs:block_and_query", "delivery": "at_most_once"})
+    stop(leader)
+    release()
+    second.end(1)
+    assert log() == ONCE
+    assert "it used the state while no command led" in second.err
+    assert "must start again" not in second.err
+
+
+@pytest.mark.regression
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_stopping_leader_waits_for_a_joined_step(terminal, leader, number):
     second = start_holding(terminal, {"id": "query", "handler": "jobs:block_and_query", "max_attempts": 1})
@@ -368,6 +379,19 @@ def test_a_step_that_changes_the_working_directory_keeps_the_output_file(termina
     )
     assert json.loads(Path("out.json").read_text()) == {"build": "built"}
     assert list(Path("site").iterdir()) == []
+
+
+@pytest.mark.regression
+def test_a_joined_command_takes_over_after_a_step_has_deleted_the_working_directory(terminal, leader):
+    build = {"id": "build", "handler": "jobs:enter_deleted_folder"}
+    steps = build, QUOTE | APPROVAL | {"depends_on": ["build"]}
+    second = terminal.start(*define("second", *steps), "--out", "out.json", *relative_ledger(terminal))
+    with terminal.client() as client:
+        until(lambda: build["handler"] in [task.handler for task in client.tasks(["succeeded"])])
+    stop(leader, signal.SIGINT)
+    approve(terminal)
+    second.end()
+    assert json.loads(Path("out.json").read_text()) == {"quote": "25"}
 
 
 @pytest.mark.regression
