@@ -88,6 +88,7 @@ def test_pages_end_by_rows_and_by_size(fresh: Fresh, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 def test_the_next_owner_continues_counting_and_makes_no_id_twice(ends: tuple[str, str]) -> None:
     source, target = ends
     old = owner_at(source)

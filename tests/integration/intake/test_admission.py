@@ -190,6 +190,7 @@ async def test_defaults_of_the_handler_fill_options_that_the_caller_omits(url: s
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_clients_that_race_for_a_key_get_one_task(owner: Owner, url: str, client: AsyncClient) -> None:
     others = [AsyncClient(url) for _ in range(6)]
     tasks = await asyncio.gather(

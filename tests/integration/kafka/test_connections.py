@@ -52,6 +52,7 @@ def test_a_certificate_that_nobody_vouches_for_is_refused(kafka, tmp_path):
 
 
 @pytest.mark.parametrize("code, cause", [(87, "compacted"), (29, "denied access"), (17, "InvalidTopicError")])
+@pytest.mark.critical
 def test_an_error_of_the_results_topic_names_that_topic_and_loses_no_outcome(kafka, tmp_path, code, cause):
     source = Source(kafka, tmp_path)
     source.send((None, {"n": 1}))

@@ -60,6 +60,7 @@ async def test_short_calls_behind_one_that_takes_long_are_not_said_to_run(tmp_pa
 
 
 @pytest.mark.slow
+@pytest.mark.critical
 async def test_at_a_stop_only_what_a_worker_has_begun_is_lost(tmp_path: Path) -> None:
     lane = LaneSpec("process", 8, "process", Processes(count=1))
     served = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": lane}, grace_s=0.1)

@@ -71,6 +71,7 @@ async def waits_of(task, count):
     return await eventually(check)
 
 
+@pytest.mark.critical
 async def test_a_request_is_a_child_task_with_the_agents_tenant_priority_and_settings(scheduler, service):
     agent = agent_with(model_settings={"temperature": 0.5, "extra_body": {"top_k": 3}})
     task = await start(scheduler, agent, "France", tenant="shop", priority=7)
