@@ -108,6 +108,27 @@ async def test_a_narrower_own_route_leaves_the_other_requests_to_the_built_in_on
     assert statuses == [200, 200, 401]
 
 
+@pytest.mark.parametrize("add", [FastAPI.include_router, lambda app, own: app.mount("/", own)], ids=["router", "mount"])
+async def test_a_narrower_own_route_gives_no_other_request_to_the_catch_all_beside_it(app, client, add):
+    own = APIRouter()
+    own.patch("/api/v1/goals/mine")(own_answer)
+    own.patch("/{rest:path}")(own_answer)
+    add(app, own)
+    assert [(await client.patch(f"/api/v1/goals/{name}")).status_code for name in ("mine", "goal_1")] == [200, 401]
+
+
+async def test_the_app_may_be_mounted_on_itself(app, client):
+    app.mount("/jobs", app)
+    assert [(await client.get(path)).status_code for path in ("/jobs/healthz", "/healthz")] == [200, 200]
+
+
+async def test_a_mounted_app_of_another_framework_may_have_any_attribute_named_routes(app, client):
+    other_app = JSONResponse("own")
+    other_app.routes = object()
+    app.mount("/other", other_app)
+    assert (await client.get("/other/page")).json() == "own"
+
+
 async def test_an_endpoint_class_replaces_only_the_methods_that_it_has(app, client):
     class Own(HTTPEndpoint):
         async def post(self, _request):

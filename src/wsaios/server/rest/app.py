@@ -136,7 +136,7 @@ def build_app(
 
     app.router.routes.extend(route for group in groups for route in group.bind(gateway))
     app.router.routes.extend(undocumented)
-    app.add_middleware(RouteCache, router=app.router, order_routes=RoutePrecedence(app.router, gateway.log).apply)
+    app.add_middleware(RouteCache, router=app.router, set_precedence=RoutePrecedence(app.router, gateway.log).apply)
     generate = app.openapi
 
     def document() -> dict[str, Any]:

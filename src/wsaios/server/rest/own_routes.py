@@ -11,7 +11,8 @@ from typing import Final
 
 from fastapi.routing import iter_route_contexts
 from starlette.endpoints import HTTPEndpoint
-from starlette.routing import BaseRoute, Mount, Route, Router
+from starlette.routing import BaseRoute, Match, Mount, Route, Router
+from starlette.types import Scope
 
 from wsaios.kernel.ports.log import Log
 
@@ -29,8 +30,25 @@ def _reserved_routes() -> frozenset[str]:
     return frozenset((files("wsaios.server.rest") / "reserved_routes.txt").read_text("utf-8").splitlines())
 
 
+class ReplaceableRoute(Route):
+    """A built-in route that is not reserved. It leaves the requests that match `replaced_by` to the routes behind it.
+
+    It keeps its position, because behind the program's mount or catch-all route it would lose its other requests too.
+    """
+
+    replaced_by: Sequence[Route] = ()
+
+    def matches(self, scope: Scope) -> tuple[Match, Scope]:
+        """Match a request, unless the program has declared its method and path."""
+        for route in self.replaced_by:
+            match, _ = route.matches(scope)
+            if match is Match.FULL:
+                return Match.NONE, {}
+        return super().matches(scope)
+
+
 class RoutePrecedence:
-    """Orders the routes of a router. Those that the router has when this is created are the built-in ones."""
+    """Compares the routes of a router. Those that the router has when this is created are the built-in ones."""
 
     def __init__(self, router: Router, log: Log) -> None:
         self._router = router
@@ -39,10 +57,13 @@ class RoutePrecedence:
         self._logged: set[tuple[str, str]] = set()
 
     def apply(self) -> None:
-        """Move each built-in route that is not reserved behind the program's route that it hides, and log each pair."""
+        """Let the program's routes replace the built-in ones that are not reserved, and log each pair."""
+        for route in self._built_in_by_id.values():
+            if isinstance(route, ReplaceableRoute):
+                route.replaced_by = ()
         own_routes = [route for route in self._router.routes if id(route) not in self._built_in_by_id]
         for own in own_routes:
-            for method, path in _declared([own]):
+            for method, path in _declared([own], "", [self._router.routes]):
                 self._resolve(own, method, path)
 
     def _resolve(self, own: BaseRoute, method: str, path: str) -> None:
@@ -53,12 +74,12 @@ class RoutePrecedence:
             for route in routes[:position]
             if id(route) in self._built_in_by_id and isinstance(route, Route) and _hides(route, method, path)
         ]
-        if any(is_reserved(method, route.path_format) for route in hiding):
+        replaceable = [route for route in hiding if isinstance(route, ReplaceableRoute)]
+        if len(replaceable) < len(hiding):
             self._warn_once("a built-in route hides the program's route", method, path, "give yours another path")
-        elif hiding:
-            for route in hiding:
-                routes.remove(route)
-                routes.insert(position, route)
+        elif replaceable:
+            for route in replaceable:
+                route.replaced_by = (*route.replaced_by, Route(path, own, methods=[method]))
             advice = "the built-in access checks do not apply to it; give it another path to use both"
             self._warn_once("the program's route replaces a built-in route", method, path, advice)
 
@@ -68,13 +89,18 @@ class RoutePrecedence:
             self._log.warning(event, route=f"{method} {path}", reason=advice)
 
 
-def _declared(routes: Sequence[BaseRoute], prefix: str = "") -> Iterator[tuple[str, str]]:
-    """Yield the method and path of each route, including those of included routers and mounted apps."""
+def _declared(routes: Sequence[BaseRoute], prefix: str, enclosing: Sequence[object]) -> Iterator[tuple[str, str]]:
+    """Yield the method and path of each route, including those of included routers and mounted apps.
+
+    `enclosing` are the route lists that lead here. An app may be mounted on itself, to answer under a prefix too.
+    """
     for context in iter_route_contexts(routes):
         route = context.original_route
         path = prefix + (context.path or "")
         if isinstance(route, Mount):
-            yield from _declared(route.routes, path)
+            inner = route.routes  # may be anything in an app of another framework
+            if isinstance(inner, list) and not any(inner is outer for outer in enclosing):
+                yield from _declared(inner, path, [*enclosing, inner])
         elif isinstance(route, Route):
             yield from ((method, path) for method in _METHODS if _accepts(route, method))
 
