@@ -76,14 +76,23 @@ import wsaios
 
 scheduler = wsaios.Scheduler()
 scheduler.state.set("vat", 19)
-unused = wsaios.Scheduler()
+unchanged = wsaios.Scheduler()
+unchanged.state.get("vat")
 
 def plain():
     return scheduler.state.get("vat")
 
 async def coroutine(context: wsaios.Context):
-    unused.state.set("vat", 7)
+    unchanged.state.set("vat", 7)
     return scheduler.state.get("vat"), context.state.get("vat")
+"""
+LONG_GRACE = """
+from wsaios.scheduler.runtime.lifecycle import Lifecycle
+
+Lifecycle.grace_s = property(lambda _: 3600.0, lambda *_: None)
+
+def nothing():
+    pass
 """
 SCRIPT = "echo begin >> log; until [ -e go ]; do sleep 0.05; done; echo end >> log"
 QUOTE = {"id": "quote", "handler": "jobs:quote"}
@@ -357,6 +366,19 @@ def test_a_stopping_leader_waits_for_a_joined_step(terminal, leader, number):
     assert result_of(second) == {"query": 42}
     assert log() == ONCE
     leader.end(-number, 128 + number)
+
+
+@pytest.mark.regression
+def test_a_leader_whose_run_has_finished_gives_no_grace_period_to_a_step_that_awaits_a_task(terminal):
+    Path("long_grace.py").write_text(LONG_GRACE)
+    leader = start_waiting(terminal, "first", {"id": "last", "handler": "long_grace:nothing"} | APPROVAL)
+    second = start_holding(terminal, ASK)
+    approve(terminal)
+    leader.wait_for("the run has finished")
+    release()
+    leader.end()
+    second.end()
+    assert log() == ONCE
 
 
 @pytest.mark.regression
