@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.ledger.location import locate
+from wsaios.ledger.location import absolute_url, locate
 
 
 @pytest.mark.parametrize(
@@ -77,3 +77,10 @@ def test_what_names_another_kind_of_database_is_refused_without_its_password(tex
     with pytest.raises(InvalidInput, match="use a path") as caught:
         locate(text)
     assert "secret" not in str(caught.value)
+
+
+def test_a_ledger_is_found_in_a_folder_that_looks_like_a_connection_string(tmp_path, monkeypatch):
+    folder = tmp_path / "logs host=a"
+    folder.mkdir()
+    monkeypatch.chdir(folder)
+    assert locate(absolute_url("work.db")).path == folder / "work.db"
