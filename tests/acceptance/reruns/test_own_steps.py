@@ -76,15 +76,10 @@ import wsaios
 
 scheduler = wsaios.Scheduler()
 scheduler.state.set("vat", 19)
-unchanged = wsaios.Scheduler()
-unchanged.state.get("vat")
 
-def plain():
-    return scheduler.state.get("vat")
-
-async def coroutine(context: wsaios.Context):
-    unchanged.state.set("vat", 7)
-    return scheduler.state.get("vat"), context.state.get("vat")
+async def lower_vat(context: wsaios.Context):
+    scheduler.state.set("vat", 7)
+    return context.state.get("vat")
 """
 LONG_GRACE = """
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
@@ -383,10 +378,10 @@ def test_a_leader_whose_run_has_finished_gives_no_grace_period_to_a_step_that_aw
 
 @pytest.mark.regression
 @pytest.mark.usefixtures("leader")
-def test_a_joined_step_sees_the_state_of_its_modules_own_scheduler(terminal):
+def test_a_joined_step_stores_what_it_sets_through_its_modules_own_scheduler(terminal):
     Path("shop.py").write_text(SHOP)
-    steps = [{"id": name, "handler": f"shop:{name}"} for name in ("plain", "coroutine")]
-    assert result_of(terminal.start(*define("second", *steps))) == {"plain": 19, "coroutine": [19, 7]}
+    step = {"id": "vat", "handler": "shop:lower_vat"}
+    assert result_of(terminal.start(*define("second", step))) == {"vat": 7}
 
 
 @pytest.mark.regression

@@ -37,7 +37,7 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
     @property
     def exists(self) -> bool:
         """Whether the method can be called this way."""
-        return self.writes or only_reads(self.component, self.method)
+        return self.writes or self.method in _READS[self.component]
 
     def subject(self) -> str:
         """Return the keys or ids that the call names, without any value."""
@@ -64,11 +64,6 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
         except (TypeError, RecursionError, msgspec.DecodeError) as error:
             raise InvalidInput(name, f"invalid arguments: {error}") from None
         return msgspec.json.encode(result)
-
-
-def only_reads(component: str, method: str) -> bool:
-    """Return whether a method is known to leave its component unchanged."""
-    return method in _READS.get(component, ())
 
 
 def call_of(component: Component, method: str, /, *arguments: object, **options: object) -> ComponentCall:
