@@ -1,7 +1,10 @@
 """The sampler thompson on a scheduler."""
 
+import json
+
 import pytest
 
+from tests.integration.goals.goal_command import command
 from tests.integration.goals.goal_helpers import FAST, after_cycles, in_state, until
 from wsaios import Context, Scheduler
 from wsaios.kernel.goals.cycle import WINDOW
@@ -48,3 +51,14 @@ async def test_a_goal_reaches_its_target_within_what_the_rules_allow(url):
         view = await in_state(scheduler, goal, "reached")
         assert view["best"]["params"] == {"length": 3}
         assert view["best"]["trials"] >= 20
+
+
+async def test_explain_shows_measurements_from_before_the_latest_cycles(ledger, monkeypatch):
+    async with site(ledger) as scheduler:
+        options = FAST | {"sampler": "thompson", "budget": {"cost": 8}}
+        goal = scheduler.goals.add("Write", metric="result", strategies=STRATEGIES, **options)
+        await in_state(scheduler, goal, "expired")
+    complete = json.loads(await command(ledger, "explain", goal, "--json"))
+    monkeypatch.setattr("wsaios.kernel.goals.cycle.WINDOW", 1)
+    assert len(complete["measurements"]) > 1
+    assert json.loads(await command(ledger, "explain", goal, "--json")) == complete
