@@ -54,6 +54,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         known: False if only workers have the handler, and none of them has described it yet.
         price, spec: For a model, what an estimate needs. A filler with as many tokens stands for its system text.
         revisions: For a model with several endpoints, a digest that changes when other endpoints get its calls.
+        falls_back: Whether it is a model in whose place a fallback answers now.
     """
 
     required: tuple[str, ...]
@@ -68,3 +69,4 @@ class HandlerInfo(msgspec.Struct, frozen=True):
     price: PriceList | None = None
     spec: ModelSpec | None = None
     revisions: dict[str, str] = {}
+    falls_back: bool = False

@@ -65,3 +65,26 @@ async def test_a_quiet_run_names_the_fallback_and_how_to_replace_its_rows(site, 
         assert results == ["large"] * ROWS
         assert "the fallback small" not in messages
         assert service.prompts == ["row 3", "row 4", "row 5"]
+
+
+@pytest.mark.slow
+@pytest.mark.regression
+@pytest.mark.parametrize("run", [run_command, run_map])
+async def test_a_fallbacks_batch_is_continued_until_the_alert_resolves(site, tmp_path, capsys, run):
+    (tmp_path / "in.csv").write_text("text\n" + "".join(f"row {row}\n" for row in range(ROWS)))
+    with model_service() as service:
+        service.script = lambda request: chat(request.body["model"])
+        scheduler = site.make(ONLY_NARROW + 'fallback_models = { large = "small" }')
+        for name in ("large", "small"):
+            scheduler.add_model(name, base_url=service.url)
+        await scheduler.start()
+        await site.degrade(scheduler)
+        other_batches = len(await scheduler.batches())
+        for out in ("first.jsonl", "second.jsonl"):
+            results, _ = await asyncio.to_thread(run, tmp_path, out, capsys)
+            assert results == ["small"] * ROWS
+        assert len(await scheduler.batches()) == other_batches + 1
+
+        await site.recover(scheduler)
+        results, _ = await asyncio.to_thread(run, tmp_path, "third.jsonl", capsys)
+        assert results == ["large"] * ROWS
