@@ -108,10 +108,10 @@ async def test_a_relayed_stream_fails_over_only_until_its_first_chunk(service, s
 
 async def test_an_endpoint_whose_callers_all_give_up_is_avoided(spare, monkeypatch):
     monkeypatch.setattr(failover, "ABANDONED_S", 0.0)
-    monkeypatch.setattr(balancer, "OPEN_S", 3600.0)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}/v1"
         async with loaded(endpoints=primary_and_standby(url, spare.url), health={"check": "none"}) as model:
+            model._failover.endpoints[0].circuit.pause_s = 3600.0  # noqa: SLF001  # no probe, however slow the machine
             for _ in range(balancer.FAILURES_TO_OPEN):
                 with pytest.raises(TimeoutError):
                     await asyncio.wait_for(model.generate([question(at_most_once=True)]), 0.01)

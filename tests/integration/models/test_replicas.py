@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 import wsaios
-from tests.acceptance.model_service import Reply, chat
+from tests.acceptance.model_service import Reply, chat, error
 from tests.integration.models.backend import loaded, question
 from tests.polling import eventually
 from tests.servers.wsaios_serve import ADMIN_KEY
@@ -160,6 +160,20 @@ async def test_an_edit_keeps_the_health_of_a_server_unless_it_may_repair_it(serv
         assert edited(old, **settings).health() == ["healthy", "unhealthy"]
         for repair in ({"api_key_env": "OTHER"}, {"health": {"check": "none"}}, {"timeout_s": 900}):
             assert edited(old, **settings | repair).health() == ["unchecked", "unchecked"]
+
+
+async def test_an_edit_that_repairs_the_requests_brings_them_back_from_the_standby(service, spare):
+    service.script = lambda request: error(500, "bad grammar") if "grammar" in request.body else None
+    settings = {"endpoints": endpoints(service) + endpoints(spare, weight=0), "health": {"check": "none"}}
+    async with loaded(**settings, params={"grammar": "("}) as old:
+        await old.generate([question(grammar="(")] * 6)
+        assert edited(old, **settings, params={"grammar": "("}, running=8).health()[0] == "unhealthy"
+        repaired = edited(old, **settings)
+    spare.requests.clear()
+    await repaired.load()
+    await repaired.generate([question()] * 3)
+    await repaired.unload()
+    assert not spare.requests
 
 
 async def test_balancing_by_prefix_warns_if_the_weights_leave_it_no_choice(service, spare):
