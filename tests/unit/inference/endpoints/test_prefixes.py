@@ -36,6 +36,11 @@ def test_a_cache_marker_that_moves_on_changes_nothing():
     assert unread(prompt(marked), prompt("tea", "milk")) == len("milk")
 
 
+def test_claude_codes_attribution_changes_nothing():
+    first, second = ([{"type": "text", "text": f"x-anthropic-billing-header: cch={turn};"}] for turn in (1, 2))
+    assert unread(prompt(first, "tea"), prompt(second, "tea", "milk")) == len("milk")
+
+
 def test_a_large_image_counts_but_does_not_hide_the_text_after_it():
     assert unread(prompt(image("A"), "tea"), prompt(image("A"), "milk")) == len("milk")
     assert unread(prompt(image("A")), prompt(image("B"))) > 0

@@ -1,16 +1,15 @@
 """Translate the turns of a Messages request to chat messages."""
 
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
+from wsaios.inference.formats.attribution import is_attribution
 from wsaios.inference.formats.responses_api.fields import optional, required, untranslatable
 from wsaios.inference.formats.responses_api.messages import Message, joined_parts, plain_messages
 from wsaios.server.rest.anthropic.turns import UNSIGNED, Block, Blocks, LeftOut, Turn, blocks_of
 
 Part = dict[str, Any]
-_ATTRIBUTION: Final = "x-anthropic-billing-header:"
-"""Starts Claude Code's first system block. It may change with each request, which defeats a server's prefix cache."""
 
 
 class ChatMessages:
@@ -22,7 +21,7 @@ class ChatMessages:
 
     def of(self, system: Blocks, turns: list[Turn]) -> list[Message]:
         """Return the messages. Raises `InvalidInput` for a block that is invalid, or that chat cannot express."""
-        system = [(path, block) for path, block in system if not _is_attribution(block["text"])]
+        system = [(path, block) for path, block in system if not is_attribution(block["text"])]
         content = joined_parts(self._parts(system))
         messages: list[Message] = [{"role": "system", "content": content}] if content else []
         for turn in turns:
@@ -116,10 +115,6 @@ class ChatMessages:
                 raise untranslatable(f"{path}.source.url", "a document that is not in the request itself")
         # OpenAI refuses a file without a name.
         return [{"type": "file", "file": {"filename": "document.pdf", "file_data": _url(path, block)}}]
-
-
-def _is_attribution(text: str) -> bool:
-    return text.startswith(_ATTRIBUTION) and "\n" not in text.strip()
 
 
 def _text(text: str) -> Part:
