@@ -25,15 +25,27 @@ def run_command(folder, out, _capsys):
     return [json.loads(line)["result"] for line in (folder / out).read_text().splitlines()], done.stderr
 
 
-def run_map(folder, _out, capsys):
+def run_map(folder, _out, capsys, **options):
     rows = [{"text": f"row {row}"} for row in range(ROWS)]
-    results = wsaios.map(rows, model="large", prompt="{text}", ledger=f"sqlite:///{folder}/work.db", quiet=True)
+    ledger = f"sqlite:///{folder}/work.db"
+    results = wsaios.map(rows, model="large", prompt="{text}", ledger=ledger, quiet=True, **options)
     return [row["result"] for row in results], capsys.readouterr().err
+
+
+def run_map_first_without_reuse(folder, out, capsys):
+    return run_map(folder, out, capsys, reuse=False if out == "first.jsonl" else None)
 
 
 @pytest.mark.slow
 @pytest.mark.regression
-@pytest.mark.parametrize("run, advice", [(run_command, "with another --out"), (run_map, "call map again")])
+@pytest.mark.parametrize(
+    "run, advice",
+    [
+        (run_command, "with another --out"),
+        (run_map, "call map again;"),
+        (run_map_first_without_reuse, "call map again without reuse=False"),
+    ],
+)
 async def test_a_quiet_run_names_the_fallback_and_how_to_replace_its_rows(site, tmp_path, capsys, run, advice):
     is_degraded = Event()
 
