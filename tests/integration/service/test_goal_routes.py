@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.integration.goals.goal_command import command
 from tests.integration.service.helpers import ok, problem, unique
 
 ADD = [{"actions": ["add"], "params": {"a": [1, 5]}}]
@@ -92,3 +93,20 @@ def test_a_tenants_changes_follow_its_rules_and_outlast_the_next_declaration(ser
     ok(http.post("/goals", json={"desc": "Sum", "budget": {"cost": 4}}), 201)
     assert ok(http.post("/goals", json=declaration), 201)["options"] == options
     assert "removed its metric" in ok(http.post("/goals", json={"desc": "Sum", "strategies": ADD}), 201)["warning"]
+
+
+@pytest.mark.regression
+async def test_a_submitter_sends_a_table_of_feedback_over_http(served, tmp_path, monkeypatch):
+    tenant = unique()
+    http = served.client(served.new_key(tenant, "operator"))
+    strategies = [{"actions": ["add", "add"], "params": {"a": 1}}]
+    options = {"metric": "feedback.rank", "feedback": True, "strategies": strategies}
+    path = f"/goals/{ok(http.post('/goals', json={'desc': 'Rank', 'cadence_s': 3600, **options}), 201)['id']}"
+    while not (cycles := ok(http.get(f"{path}/cycles"))["items"]):
+        pass
+    first, second = cycles[0]["tasks"]
+    table = tmp_path / "ranks.csv"
+    table.write_text(f"task_id,rank\n{first},3\n{second},9\n")
+    monkeypatch.setenv("WSAIOS_API_KEY", served.new_key(tenant, "submitter"))
+    assert "kept 9 (" in await command(served.url, "feedback", str(table))
+    assert ok(http.get(path))["value"] == 9
