@@ -153,3 +153,14 @@ async def test_a_standby_warns_when_a_later_declaration_replaces_its_own(start, 
     log = capsys.readouterr().err
     assert log.count("a goal was abandoned or declared otherwise") == 1
     assert log.count("the templates were replaced") == 1
+
+
+async def test_a_goal_that_is_reopened_and_abandoned_between_two_polls_stays_abandoned(start):
+    leader = await start(1)
+    leader.goals.finish(GOAL)
+    await leader.flush()
+    standby = await start(1)
+    declare(leader, 1)
+    leader.goals.finish(GOAL)
+    await hand_over(leader, standby)
+    assert standby.goals.get(GOAL)["state"] == "abandoned"

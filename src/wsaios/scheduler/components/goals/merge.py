@@ -31,7 +31,8 @@ def merged(base: Goal | None, own: Goal, stored: Goal, forwarded: Collection[str
         return None
     if base is None:
         base = replace(own, done=False, status="active", declared={})
-    if stored.state == "abandoned" and base.state != "abandoned":
+    was_open = base.state != "abandoned" or stored.seq != base.seq  # reopening gives a goal a new `seq`
+    if stored.state == "abandoned" and was_open:
         return None
     goal = _with_updates(base, own, stored, forwarded)
     if _keeps_own_state(base, goal, stored):
