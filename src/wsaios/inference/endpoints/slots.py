@@ -3,24 +3,12 @@
 from collections.abc import Sequence
 from contextvars import ContextVar
 from math import ceil
-from typing import Final, NamedTuple
+from typing import Final
 
 from wsaios.inference.endpoints.state import EndpointState
 
 share_to_leave: Final[ContextVar[float | None]] = ContextVar("share_to_leave", default=None)
 """The share of the slots that the current call leaves free when it fails over; None if it cannot wait for a slot."""
-
-
-class Slots(NamedTuple):
-    """How many calls a model's servers can take now.
-
-    Attributes:
-        working: The slots of the servers that get its calls.
-        stuck: The calls that still wait for a server that is down. They count as running, but use none of those slots.
-    """
-
-    working: int
-    stuck: int = 0
 
 
 def slots_of(working: Sequence[EndpointState]) -> int | None:
