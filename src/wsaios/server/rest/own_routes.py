@@ -98,7 +98,7 @@ def _declared(routes: Sequence[BaseRoute], prefix: str, enclosing: Sequence[obje
         route = context.original_route
         path = prefix + (context.path or "")
         if isinstance(route, Mount):
-            inner = route.routes  # may be anything in an app of another framework
+            inner: object = route.routes  # may be anything in an app of another framework
             if isinstance(inner, list) and not any(inner is outer for outer in enclosing):
                 yield from _declared(inner, path, [*enclosing, inner])
         elif isinstance(route, Route):
