@@ -6,6 +6,7 @@ import pytest
 
 from tests.integration.goals.goal_command import command
 from tests.integration.goals.goal_helpers import FAST, after_cycles, in_state, until
+from tests.polling import eventually
 from wsaios import Context, Scheduler
 from wsaios.kernel.goals.cycle import WINDOW
 from wsaios.kernel.goals.report import tried_settings
@@ -51,6 +52,23 @@ async def test_a_goal_reaches_its_target_within_what_the_rules_allow(url):
         view = await in_state(scheduler, goal, "reached")
         assert view["best"]["params"] == {"length": 3}
         assert view["best"]["trials"] >= 20
+
+
+async def test_zeros_that_await_their_clicks_do_not_erase_the_earlier_scores(ledger):
+    async with site(ledger) as scheduler:
+        options = FAST | {"sampler": "thompson", "feedback": True, "budget": {"cost": 40}}
+        strategies = [{"actions": ["write"], "params": {"length": [1]}}]
+        goal = scheduler.goals.add("Write", metric="feedback.clicked", strategies=strategies, **options)
+        await in_state(scheduler, goal, "expired")
+        cycles = await after_cycles(scheduler, goal, 40)
+        for cycle in cycles:
+            scheduler.goals.feedback(cycle.tasks[0], clicked=0)
+        await until(scheduler, goal, lambda view: not view["awaiting_feedback"])
+        for cycle in cycles[:20]:
+            scheduler.goals.feedback(cycle.tasks[0], clicked=1)
+        cycles = await eventually(lambda: after_cycles(scheduler, goal, 40), lambda stored: stored[19].value == 1)
+        view = scheduler.goals.get(goal)
+        assert view["best"]["trials"] == tried_settings(view, cycles).scores_used == 40
 
 
 async def test_explain_shows_measurements_from_before_the_latest_cycles(ledger, monkeypatch):

@@ -49,6 +49,7 @@ class Cycle(msgspec.Struct, kw_only=True):
         inputs: With feedback, the parts of `result` and `results` that the metric reads.
         steps: With feedback, the ids of the tasks of its workflow run.
         score_error: Why it has no score, though all values have been reported.
+        zero_replaced_after: How many later cycles had ended when a reported 0 was replaced, as by a late click.
     """
 
     number: int = 0
@@ -77,6 +78,7 @@ class Cycle(msgspec.Struct, kw_only=True):
     inputs: dict[str, Any] = {}
     steps: list[str] = []
     score_error: str = ""
+    zero_replaced_after: int = 0
 
     @property
     def awaits_feedback(self) -> bool:

@@ -117,6 +117,16 @@ def test_neither_a_few_rare_scores_nor_a_slower_machine_are_a_change(latest):
     assert estimates_of(cycles)[0].weight == len(cycles)
 
 
+@pytest.mark.parametrize("late_clicks, zeros, is_change", [(100, 100, False), (100, 164, True), (1, 100, True)])
+def test_zeros_are_a_change_only_once_their_clicks_are_overdue(late_clicks, zeros, is_change):
+    cycles = cycles_of(*(("a", score) for score in [0, 1] * 100 + [0] * zeros))
+    for cycle in cycles:
+        cycle.feedback = {"score": cycle.value}
+    for cycle in [cycle for cycle in cycles if cycle.value][:late_clicks]:
+        cycle.zero_replaced_after = 100
+    assert estimates_of(cycles)[0].weight == (zeros if is_change else len(cycles))
+
+
 def test_failures_do_not_outweigh_the_successes_that_await_their_scores():
     scored = [("a", 0.9), ("b", 0.7)] * 20
     assert estimates_of(cycles_of(*scored, *([("a", AWAITED)] * 19 + [("a", FAILED)]) * 30))[0].reward > 0.88

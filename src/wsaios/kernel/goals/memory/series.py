@@ -29,6 +29,10 @@ class Sums(NamedTuple):
             self.size + other.size, self.total + other.total, self.squares + other.squares, self.cubes + other.cubes
         )
 
+    def minus(self, other: "Sums") -> "Sums":
+        """Return the sums without some of the values."""
+        return self.plus(Sums(-other.size, -other.total, -other.squares, -other.cubes))
+
     @property
     def mean(self) -> float:
         """The mean."""
@@ -80,9 +84,10 @@ class Series:
         """Return the sums of the values of this cycle and all later ones."""
         return Sums(*map(sum, zip(*self._nodes_since(number), strict=True)))
 
-    def mean_of_latest(self, count: int) -> float:
-        """Return the mean of this many of the latest values."""
-        return sum([node.total for node in self._nodes_since(self.numbers[-count])]) / (count * _ONE)
+    def mean_of_latest(self, count: int, skipped: Sums) -> float:
+        """Return the mean of this many of the latest values that come before the `skipped` ones at the end."""
+        nodes = self._nodes_since(self.numbers[-count - skipped.size])
+        return (sum([node.total for node in nodes]) - skipped.total) / (count * _ONE)
 
     def _nodes_since(self, number: int) -> list[Sums]:
         nodes = []

@@ -1,7 +1,7 @@
 """The running sums of one setting."""
 
 from array import array
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import MutableSequence, Sequence
 from typing import Final, NamedTuple
 
@@ -22,6 +22,7 @@ class Outcome(NamedTuple):
         step: The change of the metric during the cycle.
         score: The step if the metric is cumulative, and otherwise the value.
         reward: The reward with a baseline of 0.
+        delay: For how many cycles its feedback was a provisional 0. A 0 that still stands does not tell.
     """
 
     failed: bool | None = None
@@ -29,6 +30,7 @@ class Outcome(NamedTuple):
     step: float | None = None
     score: float | None = None
     reward: float | None = None
+    delay: int | None = None
 
 
 class Totals(NamedTuple):
@@ -56,6 +58,7 @@ class SettingSums:
         # Each estimate gets a copy, which is far cheaper for an array than for a list.
         self._trials = array("q")
         self._totals: dict[int, Totals] = {}
+        self._provisional = 0
         self.outcomes: dict[int, Outcome] = {}
 
     def put(self, number: int, outcome: Outcome) -> None:
@@ -73,6 +76,14 @@ class SettingSums:
         self.put(number, Outcome())
         del self.outcomes[number]
 
+    def set_provisional(self, *, after: int) -> None:
+        """Leave the scores after this cycle out of the test for changes."""
+        numbers = self._scores.numbers
+        provisional = len(numbers) - bisect_right(numbers, after)
+        if provisional != self._provisional:
+            self._provisional = provisional
+            self._totals.clear()
+
     @property
     def last_uninterrupted(self) -> int:
         """The number of its latest cycle that was not interrupted, or 0."""
@@ -89,7 +100,7 @@ class SettingSums:
             failures = self._failures.since(start)
             failed = round(failures.mean * failures.size)
             values = self._values.since(start)
-            changes = [find_change(series, start) for series in (self._scores, self._failures)]
+            changes = [find_change(self._scores, start, self._provisional), find_change(self._failures, start)]
             self._totals[start] = Totals(
                 scores=self._scores.since(start),
                 rewards=self._rewards.since(start),

@@ -22,13 +22,15 @@ class Change(NamedTuple):
     number: int
 
 
-def find_change(series: Series, start: int) -> Change | None:
+def find_change(series: Series, start: int, provisional: int = 0) -> Change | None:
     """Return the clearest change of a series' mean since the cycle `start`, or None.
 
     The latest 16, 32, 64, … values are compared with the others. So are the earliest ones, which keeps an old change
     in view. Rare values are far from normal, so the standard error is widened as in Bernstein's inequality.
+    The last `provisional` values are left out.
     """
-    whole = series.since(start)
+    skipped = series.since(max(start, series.numbers[-provisional])) if provisional else Sums()
+    whole = series.since(start).minus(skipped)
     size = whole.size
     variance = whole.variance
     if size < 2 * _MIN_WINDOW or not variance:
@@ -41,7 +43,7 @@ def find_change(series: Series, start: int) -> Change | None:
         earlier = size - later
         if min(earlier, later) < _MIN_WINDOW:
             return 0.0
-        excess = later * (series.mean_of_latest(later) - mean)
+        excess = later * (series.mean_of_latest(later, skipped) - mean)
         widening = max(0.0, excess * tail * (earlier - later) / size / 3)
         return abs(excess) / math.sqrt(variance * earlier * later / size + widening)
 
@@ -53,7 +55,7 @@ def find_change(series: Series, start: int) -> Change | None:
     step = min(later, size - later)
     while step := step // 2:
         later = max((later, later - step, later + step), key=errors)
-    return Change(most_errors, series.numbers[-later])
+    return Change(most_errors, series.numbers[-later - skipped.size])
 
 
 def target_margin(scores: Sums, worst: float) -> float:
