@@ -17,8 +17,9 @@ LIMIT_S = 90
 LONG_LEASE = Settings(lease_s=LIMIT_S)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def database():
+    """Tests cannot share it, because a replica ends with the thread that started it."""
     with replicated() as database:
         yield database
 
