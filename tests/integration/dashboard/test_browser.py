@@ -132,6 +132,18 @@ def test_errors_are_grouped_by_cause_and_replayed(served, page, key):
     shows_state(page, "succeeded")
 
 
+def test_the_replay_of_an_ended_job_warns_that_its_files_stay(served, page, key):
+    http = served.client(key)
+    batch = ok(http.post("/batches", json={"handler": "second_time", "rows": [{"name": "line"}]}), 201)
+    path = f"/batches/{batch['id']}"
+    job = finished(http, path) | {"openai_job": True}
+    page.route(f"**/api/v1{path}", lambda route: route.fulfill(json=job))
+    sign_in(page, key, f"#{path}")
+    with page.expect_event("dialog") as asking:
+        press(page, "Replay failed rows")
+    assert "files of /v1/batches will not change" in asking.value.message
+
+
 def test_a_finished_batch_is_deleted(served, page, key):
     http = served.client(key)
     batch = ok(http.post("/batches", json={"handler": "second_time", "rows": [{"name": "deleted"}]}), 201)
