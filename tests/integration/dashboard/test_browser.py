@@ -286,6 +286,12 @@ def test_a_model_shows_the_health_of_its_endpoint(served, page, key):
     expect(health).to_have_text(["unhealthy"])
 
 
+def test_an_admin_sees_the_calls_in_flight_at_an_endpoint(page):
+    sign_in(page, ADMIN_KEY, "#/models")
+    expect(page.locator("tbody tr", has_text="model/down")).to_contain_text("0 in flight")
+    expect(page.locator("thead")).to_contain_text("Cached input")
+
+
 def test_a_celery_worker_is_listed_and_drained(served, page):
     sign_in(page, ADMIN_KEY, "#/workers")
     expect(page.locator("main")).to_contain_text("No remote workers")

@@ -158,6 +158,7 @@ async def test_an_edit_keeps_the_health_of_a_server_unless_it_may_repair_it(serv
         await eventually(old.health, lambda health: health == ["unhealthy", "healthy"])
         settings = {"endpoints": endpoints(spare, service, running=4), "health": QUICK}
         assert edited(old, **settings).health() == ["healthy", "unhealthy"]
+        assert edited(old, **settings).resumes_checks
         for repair in ({"api_key_env": "OTHER"}, {"health": {"check": "none"}}, {"timeout_s": 900}):
             assert edited(old, **settings | repair).health() == ["unchecked", "unchecked"]
 
