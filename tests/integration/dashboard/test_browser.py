@@ -132,6 +132,7 @@ def test_errors_are_grouped_by_cause_and_replayed(served, page, key):
     shows_state(page, "succeeded")
 
 
+@pytest.mark.regression
 def test_the_replay_of_an_ended_job_warns_that_its_files_stay(served, page, key):
     http = served.client(key)
     batch = ok(http.post("/batches", json={"handler": "second_time", "rows": [{"name": "line"}]}), 201)

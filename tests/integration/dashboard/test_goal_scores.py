@@ -18,6 +18,7 @@ def served(tmp_path_factory):
 
 
 @pytest.mark.parametrize("language", ["en", "zh"])
+@pytest.mark.regression
 def test_the_page_says_which_scores_it_uses_and_draws_their_running_mean(served, page, tmp_path, language):
     def t(text, *values):
         return (CHINESE[text] if language == "zh" else text).format(*values)
