@@ -19,7 +19,7 @@ from tests.outside import servers
 from tests.servers.postgres import free_port
 from tests.servers.wsaios_serve import Served
 
-HOW_TO = servers.ROOT / "docs" / "how-to" / "use-the-openai-api.md"
+HOW_TO = servers.ROOT / "docs" / "how-to" / "serve-your-own-models.md"
 SLOTS = 4
 CHATS = 5
 _ROWS = 40
