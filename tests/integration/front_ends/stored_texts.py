@@ -26,7 +26,7 @@ def as_release(version):
         if version == "0.5.0":
             patch.setattr(Controls, "can_open", lambda *_: True)
         else:
-            patch.setattr(Source, "is_legacy", True)
+            patch.setattr(Source, "as_before_0_7", True)
         yield
 
 

@@ -52,7 +52,7 @@ def test_a_column_without_gaps_or_with_other_values_takes_no_answer(other):
 @contextmanager
 def reading_numbers():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Source, "is_legacy", True)
+        patch.setattr(Source, "as_before_0_7", True)
         yield
 
 

@@ -1,4 +1,4 @@
-"""Who begins to wait while no owner lives gives up at once only where none is to be expected."""
+"""A client waits for the successor of a crashed leader, and gives up at once if none is expected."""
 
 import asyncio
 from collections.abc import AsyncIterator

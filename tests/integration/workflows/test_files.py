@@ -234,7 +234,7 @@ def test_an_unfinished_run_keeps_its_texts_if_only_the_reader_has_changed(servic
     Path("page.html").write_text("Lamp<p role=tabpanel hidden>40 watts")
     words = ("flow.json", "--input-file", "tickets=page.html")
     with monkeypatch.context() as patch:
-        patch.setattr(Source, "is_legacy", True)
+        patch.setattr(Source, "as_before_0_7", True)
         run(*words, "--detach")
     if is_edited:
         Path("page.html").write_text("Desk<p role=tabpanel hidden>oak")
@@ -252,7 +252,7 @@ def letters(service, monkeypatch):
     Path("in/b.html").write_text(TAB)
     words = ("flow.json", "--input-file", "tickets=in")
     with monkeypatch.context() as patch:
-        patch.setattr(Source, "is_legacy", True)
+        patch.setattr(Source, "as_before_0_7", True)
         run(*words)
     service.reset()
     return words

@@ -21,7 +21,7 @@ from wsaios.kernel.task import Failure
 from wsaios.scheduler.expressions import cel
 
 SOON = 20.0
-SPOILT = (
+CORRUPTIONS = (
     ("UPDATE step SET data = '{\"items\": 1' WHERE run = :run AND state = 2", "its steps cannot be read"),
     ("UPDATE definition SET content = x'7b' WHERE name = 'bad'", "its definition cannot be read"),
     ("DELETE FROM definition WHERE name = 'bad'", "its definition is not in the ledger"),
@@ -113,9 +113,9 @@ async def test_why_a_run_failed_is_reported_in_the_same_words_after_the_core_was
     assert (again.state, again.failure) == ("succeeded", None)
 
 
-@pytest.mark.parametrize("spoil, told", SPOILT)
+@pytest.mark.parametrize("corruption, told", CORRUPTIONS)
 async def test_a_run_that_cannot_be_read_does_not_keep_others_from_going_on(
-    tmp_path: Path, spoil: str, told: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, corruption: str, told: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     site = Site(f"sqlite:///{tmp_path}/work.db")
     try:
@@ -129,7 +129,7 @@ async def test_a_run_that_cannot_be_read_does_not_keep_others_from_going_on(
         await until(runs[-1], lambda _: len(site.calls) == 3)
         await first.stop()
         bad = runs[1].id
-        change(tmp_path / "work.db", spoil)
+        change(tmp_path / "work.db", corruption)
         site.gate.set()
         second = await site.open()
         for run in (runs[0], runs[2]):
@@ -143,9 +143,9 @@ async def test_a_run_that_cannot_be_read_does_not_keep_others_from_going_on(
 
 
 @pytest.mark.parametrize("dies", [False, True])
-@pytest.mark.parametrize("spoil", [spoil for spoil, _ in SPOILT])
+@pytest.mark.parametrize("corruption", [corruption for corruption, _ in CORRUPTIONS])
 async def test_a_run_that_cannot_be_read_can_be_cancelled_also_when_its_owner_dies_over_it(
-    tmp_path: Path, spoil: str, *, dies: bool
+    tmp_path: Path, corruption: str, *, dies: bool
 ) -> None:
     site, path = Site(f"sqlite:///{tmp_path}/work.db"), tmp_path / "work.db"
     try:
@@ -159,7 +159,7 @@ async def test_a_run_that_cannot_be_read_can_be_cancelled_also_when_its_owner_di
         await until(run, lambda steps: steps["asked"].state == "waiting" and len(site.calls) == 2)
         assert await run.signal(step="later") == 0
         await first.stop()
-        change(path, spoil)
+        change(path, corruption)
         if dies:
             change(path, "UPDATE run SET state = 3 WHERE name = 'bad'")
         second = await site.open()

@@ -29,7 +29,7 @@ class CompletionListener:
     def __init__(self, url: str, waiters: Waiters, retry_s: float) -> None:
         """Prepare the listener. `retry_s` is how long an owner that went away may take to come back."""
         self._wakeup = Wakeup()
-        self.link = SharedConnection(url, heard=self._wakeup.wake)
+        self.link = SharedConnection(url, on_notify=self._wakeup.wake)
         self._waiters = waiters
         self._retry_s = retry_s
         # The futures from `abandoned`, each with the time at which its wait began.

@@ -1,6 +1,6 @@
 """Find the waiting gateway requests that a task of lower priority would overtake, because it has waited much longer.
 
-A gateway request, or *online call*, is a task with the flag ``TRANSIENT``: its caller is waiting for the answer.
+A gateway request is a task with the flag ``TRANSIENT``: its caller is waiting for the answer.
 
 Such a request is overtaken only once. When a task starts ahead of it, `LaneFiller` sets `overtaken` on its window, and
 gives the next slot to the request. So tasks that have waited long get at most every second slot while requests wait.
@@ -16,18 +16,18 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
 
 class WaitingCall(NamedTuple):
-    """An online call that is the first task of its window."""
+    """A gateway request that is the first task of its window."""
 
     window: ShardWindow
     task: Task
 
 
 def overtaken_calls(executor: Executor, window: ShardWindow, head: Task) -> list[WaitingCall]:
-    """Return the online calls of higher priority that wait for the slot or a limit that `head` is about to take.
+    """Return the gateway requests of higher priority that wait for a slot or limit that `head` is about to take.
 
     There are none if `head` is protected by this rule itself, or if the policy is `Fcfs`, which ignores priorities.
     """
-    # The rule does not protect online calls of the bulk class, which is class 0. They count as ordinary tasks.
+    # The rule does not protect gateway requests of the bulk class, which is class 0. They count as ordinary tasks.
     head_is_protected = window.shard.priority_class and head.body.flags & Flag.TRANSIENT
     if head_is_protected or isinstance(executor.ordering.policy, Fcfs):
         return []
