@@ -216,7 +216,7 @@ def test_a_day_and_a_night(tmp_path, seed):
         night.set()
         traffic(rng, callers, ["outage"] * 4)
         until(lambda: 'wsaios_model_up{model="chat"} 0' in metrics_of(second))
-        assert 'wsaios_model_endpoints_down{model="chat"} 1' in metrics_of(second)
+        assert 'wsaios_model_endpoints_down{model="chat"} 2' in metrics_of(second)
         for _ in range(2):
             pass_minutes(tmp_path, rng.randrange(6 * 60, 9 * 60))
             wait_for_refused_rows(servers)
