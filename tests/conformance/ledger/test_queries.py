@@ -5,6 +5,7 @@ import pytest
 from tests.conformance.ledger.ledger_owner import LedgerOwner, batch, ids, outcome, shard, stored, task
 from wsaios.kernel.ports.ledger import (
     BatchById,
+    BatchesById,
     ById,
     Commit,
     DependentsOf,
@@ -140,6 +141,7 @@ def test_a_batch_is_returned_in_any_state(owner: LedgerOwner, state: int) -> Non
     owner.write(batches=[given, batch(51)])
     assert owner.ask(BatchById(50)).batches == [given]
     assert owner.ask(BatchById(49)).batches == []
+    assert owner.ask(BatchesById((49, 50))).batches == [given]
 
 
 def test_answers_fill_only_what_belongs_to_the_question(owner: LedgerOwner) -> None:

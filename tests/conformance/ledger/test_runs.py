@@ -15,6 +15,7 @@ from wsaios.kernel.ports.ledger import (
     RunsBefore,
     RunsById,
     StepsOf,
+    StepsOfRuns,
 )
 from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
@@ -85,6 +86,17 @@ def test_a_step_shows_the_outcome_of_its_task_without_storing_it(owner: LedgerOw
     assert owner.ask(ResultsOf((11, 12, 13, 14))).results == [Payload(11, 0, b'"done"')]
     assert owner.ask(all_steps(6)).steps == []
     assert three.id == rows[3].task
+
+
+def test_the_steps_of_several_runs_leave_out_runs_with_too_many_rows(owner: LedgerOwner) -> None:
+    ended, _ = owner.add(task(11), task(12))
+    large = [step(6, number, state=StepState.SKIPPED) for number in range(3)]
+    small = [step(7, 0, state=StepState.FAILED, failure=FAILURE), step(5, 1, at=12), step(5, 0, at=11)]
+    owner.write(runs=[run(5), run(6), run(7)], steps=large + small)
+    owner.end(outcome(ended), results=[Payload(11, 0, b'"done"')])
+    expected = owner.ask(all_steps(5)).steps + owner.ask(all_steps(7)).steps
+    assert owner.ask(StepsOfRuns((8, 7, 6, 5), max_rows=2)).steps == expected
+    assert owner.ask(StepsOfRuns((6,), max_rows=3)).steps == large
 
 
 def test_a_row_of_a_step_is_replaced_and_removed_by_its_key(owner: LedgerOwner) -> None:

@@ -296,7 +296,9 @@ def looked_up() -> dict[str, dict[str, Any]]:
     """What is asked of the task of one day, by the name of the statement."""
     number = first_id(TODAY) + 1
     return {
-        "outcomes_by_id": {"ids": [number]},
+        "tasks_and_outcomes_by_id": {"ids": [number], "with_shards": True},
+        "steps_of": {"run": 5, "number": -1, "item": -1, "limit": 5},
+        "steps_of_runs": {"runs": [5], "max_rows": 5},
         "payloads_of": {"ids": [number]},
         "arguments_and_result": {"id": number},
         "history_of": {"id": number},
@@ -336,6 +338,7 @@ async def test_a_task_is_looked_up_in_one_partition_only(place: Place, looked_up
     for day in range(TODAY - 9, TODAY + 3):
         await place.connection.fetchval("SELECT day_make($1)", day)
         place.run(day, 1, 2)
+    await place.connection.execute("INSERT INTO step VALUES (5, 0, -1, $1, 1, 0)", first_id(TODAY) + 1)
     sql = named("commit", "lookups", "reads", "pruning")
     session = await Session.open(address_of(place.url), sql, "owner")
     for name, given in looked_up.items():

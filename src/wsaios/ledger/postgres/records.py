@@ -1,6 +1,7 @@
 """Decode PostgreSQL result rows into the ledger's structs."""
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
@@ -16,6 +17,7 @@ _FAILURE: Final = msgspec.json.Decoder(Failure)
 _RANGES: Final = msgspec.json.Decoder(list[tuple[int, int]])
 _ENDED: Final = msgspec.json.Decoder(dict[int, int])
 _META: Final = msgspec.json.Decoder(dict[str, Any])
+_TASK_COLUMNS: Final = itemgetter("id", "shard", "state", "fence", "key", "due_us", "expires_us", "body")
 
 Rows = Sequence[Any]
 
@@ -39,6 +41,13 @@ def outcomes_of(rows: Rows) -> list[Outcome]:
         id_, fence, state, shard, ended_us, key, expires_us, codec, size = row[:9]
         outcomes.append(Outcome(id_, fence, fence, state, shard, ended_us, key, expires_us, codec, size, failure, body))
     return outcomes
+
+
+def tasks_and_outcomes_of(rows: Rows) -> tuple[list[Task], list[Outcome]]:
+    """Decode the rows of ``tasks_and_outcomes_by_id``."""
+    live = [_TASK_COLUMNS(row) for row in rows if row["ended_us"] is None]
+    ended = [row for row in rows if row["ended_us"] is not None]
+    return tasks_of(live), outcomes_of(ended)
 
 
 def batches_of(rows: Rows) -> list[Batch]:
@@ -74,13 +83,12 @@ def runs_of(rows: Rows) -> list[Run]:
     return runs
 
 
-def steps_of(rows: Rows, ends: Rows) -> list[StepRow]:
-    """Decode step rows, adding each task's final state and result size from the (id, state, size) rows in `ends`."""
-    known = {task_id: (state, size) for task_id, state, size in ends}
+def steps_of(rows: Rows) -> list[StepRow]:
+    """Decode rows into step rows."""
     steps = [StepRow(*row[:7]) for row in rows]
     for step, row in zip(steps, rows, strict=True):
         step.failure = _failure(row[7])
-        step.ended, step.size = known.get(row[3], (0, 0))
+        step.ended, step.size = row[8:]
     return steps
 
 
