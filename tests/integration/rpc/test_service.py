@@ -17,6 +17,7 @@ from tests.integration.service.helpers import ok, unique, waiting_workflow, work
 from tests.servers.output import has_crash
 from tests.servers.postgres import lacking
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from wsaios.rpc.v1.workflow_pb2_grpc import WorkflowServiceStub
 
 METHODS = [each.name for each in pb.DESCRIPTOR.services_by_name["WorkflowService"].methods]
 
@@ -285,3 +286,12 @@ def test_grpcurl_starts_and_follows_a_run_by_reflection_or_with_the_definition(s
     assert '"state": "succeeded"' in grpcurl("workflow.v1.WorkflowService/TaskProgressStream", *key, "-d", watch)
     definition = ("-import-path", str(files("wsaios.rpc.v1")), "-proto", "workflow.proto")
     assert "42" in json.loads(grpcurl("workflow.v1.WorkflowService/Get", *key, *definition, "-d", watch))["resultJson"]
+
+
+@pytest.mark.slow
+@pytest.mark.regression
+def test_no_call_of_a_large_burst_is_cancelled(channel):
+    submit = WorkflowServiceStub(channel).Submit
+    metadata = [("authorization", f"Bearer {ADMIN_KEY}")]
+    calls = [submit.future(pb.SubmitRequest(handler="echo"), metadata=metadata) for _ in range(3000)]
+    assert {call.code().name for call in calls} == {"OK"}

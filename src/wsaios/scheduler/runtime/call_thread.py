@@ -2,7 +2,8 @@
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Hashable
 from concurrent.futures import Future
 from contextlib import suppress
 from queue import SimpleQueue
@@ -14,11 +15,33 @@ T = TypeVar("T")
 Job = tuple[asyncio.Future[Any] | Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
+class _RoundRobin:
+    """A thread-safe queue that gives out one job of each kind in turn."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._queues: dict[Hashable, deque[Job]] = {}
+
+    def put(self, kind: Hashable, job: Job) -> None:
+        with self._lock:
+            self._queues.setdefault(kind, deque()).append(job)
+
+    def take(self) -> Job:
+        with self._lock:
+            kind = next(iter(self._queues))
+            queue = self._queues.pop(kind)
+            job = queue.popleft()
+            if queue:
+                self._queues[kind] = queue
+            return job
+
+
 class CallThread:
-    """Runs blocking calls on one thread, one at a time, in the order submitted."""
+    """Runs blocking calls on one thread, one at a time, in the order submitted unless they take turns."""
 
     def __init__(self, name: str) -> None:
-        self._jobs: SimpleQueue[Job | None] = SimpleQueue()
+        self._jobs: SimpleQueue[Job | _RoundRobin | None] = SimpleQueue()
+        self._turns = _RoundRobin()
         self._name = name
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopped = False
@@ -30,6 +53,7 @@ class CallThread:
         self._loop = asyncio.get_running_loop()
         self._stopped = False
         self._jobs = SimpleQueue()
+        self._turns = _RoundRobin()
         self._thread = threading.Thread(target=_run, args=(self._jobs, self._thread), name=self._name, daemon=True)
         self._thread.start()
 
@@ -40,6 +64,17 @@ class CallThread:
             future.set_exception(NotRunning(stopped=self._stopped))
         else:
             self._jobs.put((future, function, arguments))
+        return future
+
+    def call_in_turn(self, kind: Hashable, function: Callable[..., T], *arguments: object) -> "asyncio.Future[T]":
+        """Do what `call` does, but take turns with the calls of other kinds instead of waiting for all of them."""
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        if self._loop is None or self._stopped:
+            future.set_exception(NotRunning(stopped=self._stopped))
+        else:
+            self._turns.put(kind, (future, function, arguments))
+            # This place in the queue goes to whichever call has its turn by then.
+            self._jobs.put(self._turns)
         return future
 
     def call_blocking(self, function: Callable[..., T], *arguments: object) -> T:
@@ -56,11 +91,11 @@ class CallThread:
         self._jobs.put(None)
 
 
-def _run(jobs: "SimpleQueue[Job | None]", previous: threading.Thread | None) -> None:
+def _run(jobs: "SimpleQueue[Job | _RoundRobin | None]", previous: threading.Thread | None) -> None:
     if previous is not None:
         previous.join()
     while (job := jobs.get()) is not None:
-        future, function, arguments = job
+        future, function, arguments = job.take() if isinstance(job, _RoundRobin) else job
         try:
             value = function(*arguments)
             error = None

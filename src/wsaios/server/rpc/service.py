@@ -17,10 +17,16 @@ from wsaios.server.rpc.statuses import abort
 
 SERVICE: Final = pb.DESCRIPTOR.services_by_name["WorkflowService"]
 MESSAGE_BYTES: Final = 2 << 20
+_MAX_WAITING_CALLS: Final = 20_000
+_MAX_CALL_WAIT_S: Final = 300
 _OPTIONS: Final = {
     # Otherwise a second server binds the same port without an error, and gets a share of the connections.
     "grpc.so_reuseport": 0,
     "grpc.max_receive_message_length": MESSAGE_BYTES,
+    # grpc.aio takes up one call at a time. By default, its core cancels calls once 1,000 wait, and after 30 s.
+    "grpc.server.max_pending_requests": _MAX_WAITING_CALLS,
+    "grpc.server.max_pending_requests_hard_limit": _MAX_WAITING_CALLS,
+    "grpc.server_max_unrequested_time_in_server": _MAX_CALL_WAIT_S,
     # Ping quiet connections, so that proxies keep them and the streams of a vanished client end.
     "grpc.keepalive_time_ms": 30_000,
     "grpc.keepalive_timeout_ms": 20_000,

@@ -5,6 +5,7 @@ import pytest
 
 from wsaios import Context, Scheduler
 from wsaios.kernel.errors import UnknownTask
+from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.requests import BatchResults
 from wsaios.scheduler.api.updates import updates
 from wsaios.sdk.embedded.responder import SchedulerResponder
@@ -79,6 +80,51 @@ async def test_a_run_reports_a_step_that_starts_no_other(scheduler):
         await until(stream, progress=0.5)
         scheduler.gates["b"].set()
         await until(stream, state="succeeded", ended=True)
+
+
+async def test_the_progress_of_a_step_does_not_read_its_run_again(scheduler, monkeypatch):
+    steps = [{"id": "only", "handler": "gated", "args": {"gate": "a"}}]
+    run = await scheduler.run_workflow({"name": "one", "steps": steps})
+    (step,) = await run.steps()
+    async with follow(scheduler, "task", decode(step.task)) as of_task:
+        await until(of_task, state="running")
+        async with follow(scheduler, "run", run.number, idle_s=0.001) as of_run:
+            await until(of_run, counts={"running": 1})
+            assert await anext(of_run) is None
+            scheduler.gates["a"].set()
+            await until(of_task, progress=0.5)
+            with monkeypatch.context() as patch:
+                patch.setattr(SchedulerResponder, "ask", lambda *_: pytest.fail("the run was read again"))
+                assert await anext(of_run) is None
+    scheduler.gates["c"].set()
+
+
+@pytest.mark.parametrize("early_items", [1, 127])
+async def test_a_run_reports_the_items_that_finish(scheduler, early_items):
+    gates = str(["a"] * early_items + ["b"])
+    steps = [{"id": "each", "handler": "step", "foreach": gates, "args": {"gate": "${item}"}}]
+    run = await scheduler.run_workflow({"name": "items", "steps": steps})
+    async with follow(scheduler, "run", run.number) as stream:
+        await until(stream, counts={"running": 1})
+        scheduler.gates["a"].set()
+        await until(stream, progress=early_items / (early_items + 1))
+        scheduler.gates["b"].set()
+        await until(stream, state="succeeded")
+    assert feed_of(scheduler).subscribers == {}
+
+
+async def test_a_run_reports_that_the_task_of_a_step_awaits_a_retry(scheduler):
+    @scheduler.handler(max_attempts=2)
+    async def failing():
+        await scheduler.gates["a"].wait()
+        raise OSError
+
+    steps = [{"id": "only", "handler": "failing", "backoff_initial_s": 1e10, "backoff_max_s": 1e10}]
+    run = await scheduler.run_workflow({"name": "retried", "steps": steps})
+    async with follow(scheduler, "run", run.number) as stream:
+        await until(stream, counts={"running": 1})
+        scheduler.gates["a"].set()
+        await until(stream, counts={"retrying": 1})
 
 
 async def test_an_idle_stream_yields_none_and_unsubscribes_when_closed(scheduler):

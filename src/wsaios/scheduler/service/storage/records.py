@@ -1,6 +1,7 @@
 """Reading and writing records."""
 
 from collections.abc import Sequence
+from functools import partial
 
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.clock import Clock
@@ -11,6 +12,7 @@ from wsaios.kernel.record import MAX_KEY_BYTES, MAX_WRITE_BYTES, Record, RecordC
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
+from wsaios.scheduler.service.storage.shared_query import SharedQuery
 
 _MAX_PAGE = 10_000
 _LAST_CHARACTER = "\U0010ffff"
@@ -23,6 +25,7 @@ class RecordService:
         self._loop = loop
         self._reads = reads
         self._clock = clock
+        self._by_collection: dict[str, SharedQuery[str, Record]] = {}
 
     async def write(self, changes: Sequence[RecordChange]) -> None:
         """Apply the changes in order, in one commit, and return once they are durable.
@@ -41,8 +44,17 @@ class RecordService:
         await post(self._loop, lambda token: WriteRecords(token, list(changes)), 0, size_bytes)
 
     async def get(self, collection: str, keys: Sequence[str]) -> list[Record]:
-        """Return the records with these keys, ordered by key."""
-        return await self._find(RecordsByKey(collection, tuple(keys), self._clock.now_us()))
+        """Return the records with these keys, ordered by key. Callers that each ask for one key share a query."""
+        if len(keys) != 1:
+            return list((await self._read_keys(collection, keys)).values())
+        if collection not in self._by_collection:
+            self._by_collection[collection] = SharedQuery(partial(self._read_keys, collection))
+        record = await self._by_collection[collection].of(keys[0])
+        return [] if record is None else [record]
+
+    async def _read_keys(self, collection: str, keys: Sequence[str]) -> dict[str, Record]:
+        records = await self._find(RecordsByKey(collection, tuple(keys), self._clock.now_us()))
+        return {record.key: record for record in records}
 
     async def scan(self, collection: str, prefix: str, after: str, limit: int, *, descending: bool) -> list[Record]:
         """Return up to `limit` records whose key starts with `prefix` and follows `after`, in key order or reversed."""
