@@ -42,6 +42,7 @@ class FaultProxy:
         self._server: asyncio.Server | None = None
         self.port = 0
         self.accepted = 0
+        self.round_trips = 0
         self.swallowed_bytes = 0
 
     def start(self) -> None:
@@ -140,6 +141,7 @@ class _Pair:
         self._reader, writer = client
         self._writers = [writer]
         self._dead = False
+        self._is_answered = True
 
     async def serve(self, port: int) -> None:
         """Pass bytes on until one side ends; a connection in a black hole stays there until its client gives up."""
@@ -179,6 +181,11 @@ class _Pair:
         self._proxy.swallowed_bytes += size if self._dead else 0
         return self._dead
 
+    def _count_round_trip(self, *, is_answer: bool) -> None:
+        if self._is_answered and not is_answer:
+            self._proxy.round_trips += 1
+        self._is_answered = is_answer
+
     async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         under_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_AHEAD)
         delivery = asyncio.ensure_future(self._deliver(under_way, writer))
@@ -201,5 +208,6 @@ class _Pair:
             if self._proxy.fault.bytes_per_s:
                 await asyncio.sleep(len(data) / self._proxy.fault.bytes_per_s)
             if not self._lost(len(data)):
+                self._count_round_trip(is_answer=writer is self._writers[0])
                 writer.write(data)
                 await writer.drain()

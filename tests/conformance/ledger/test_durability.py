@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner
-from tests.conformance.ledger.victim import age, before, fatal, ledger_at, prune
+from tests.conformance.ledger.victim import age, before, fatal, fatal_without_purge, ledger_at, prune
 from tests.forking import forked
 from tests.posix_only import KILLED
 from tests.servers.postgres import PostgresServer
@@ -132,6 +132,18 @@ def test_a_commit_is_there_as_a_whole_or_not_at_all(work: str, expected: Expecte
     assert (out, process.returncode) == ("armed\n", KILLED)
     written = place == "ledger.after_commit"
     assert _after(work) == expected(before, *([fatal] if written else []))
+
+
+@pytest.mark.parametrize("kind", ["postgres"])
+@pytest.mark.parametrize("place", ["ledger.ended", "ledger.before_commit", "ledger.after_commit"])
+@pytest.mark.slow
+def test_a_commit_of_one_statement_is_there_as_a_whole_or_not_at_all(work: str, expected: Expected, place: str) -> None:
+    hit = EARLIER[place.removeprefix("ledger.")] + 1
+    with _victim(work, "commit_without_purge", WSAIOS_FAILPOINT=f"{place}@{hit}") as process:
+        out, _ = process.communicate(timeout=60)
+    assert (out, process.returncode) == ("armed\n", KILLED)
+    written = place == "ledger.after_commit"
+    assert _after(work) == expected(before, *([fatal_without_purge] if written else []))
 
 
 @pytest.mark.parametrize("place", PRUNING)

@@ -46,7 +46,7 @@ async def _leave(url: str) -> None:
     await link.close()
 
 
-def fatal(owner: LedgerOwner) -> None:
+def fatal(owner: LedgerOwner, *, purges: bool = True) -> None:
     """One commit with every family in it."""
     changed = task(2, State.RUNNING, fence=2, stored_fence=1)
     owner.write(
@@ -74,8 +74,13 @@ def fatal(owner: LedgerOwner) -> None:
         steps=[StepRow(60, 0, WHOLE, 3, StepState.TASK, NOW_US)],
         entries=[IndexEntry(51, 10, "h", "d")],
         taken=[1],
-        purged=[(5, 5)],
+        purged=[(5, 5)] if purges else [],
     )
+
+
+def fatal_without_purge(owner: LedgerOwner) -> None:
+    """Commit every family that PostgreSQL can take in one statement."""
+    fatal(owner, purges=False)
 
 
 def prune(owner: LedgerOwner) -> None:
@@ -106,9 +111,9 @@ def main() -> None:
         return
     owner = LedgerOwner(ledger)
     before(owner)
-    if act == "commit":
+    if act in {"commit", "commit_without_purge"}:
         say("armed")
-        fatal(owner)
+        fatal(owner, purges=act == "commit")
         sys.stdin.read()
         return
     fatal(owner)

@@ -1,15 +1,22 @@
-"""Write commits to PostgreSQL: one statement per family, in one transaction that locks the owner row."""
+"""Write commits to PostgreSQL, each in one transaction that first locks the owner row.
 
-from collections.abc import Mapping, Sequence
+An ordinary commit is one statement, so the server may complete it after this process has given up or died. That is safe
+because the same session holds the owner lock: nobody can open or reopen the ledger until the statement has ended.
+"""
+
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from wsaios.kernel.errors import Fenced
 from wsaios.kernel.ports.failpoints import Failpoint
+from wsaios.ledger.postgres import one_statement
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.postgres.rows import growth
+from wsaios.ledger.postgres.rows import PURGE_CHOOSE, growth
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, check_row_count
+
+_OWNER_ADVANCE: Final = "owner_advance"
 
 
 async def check_epoch(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:
@@ -18,8 +25,19 @@ async def check_epoch(session: Session, ledger: str, owner: Mapping[str, int], l
     Raises:
         Fenced: the epoch is stale.
     """
-    if await session.change("owner_advance", {**owner, "lease_us": lease_us}) != 1:
-        raise Fenced(ledger, owner["epoch"])
+    write = _owner_write(owner, lease_us)
+    _check(ledger, write, await session.change(write.name, write.parameters))
+
+
+def _owner_write(owner: Mapping[str, int], lease_us: int) -> Write:
+    return Write(_OWNER_ADVANCE, {**owner, "lease_us": lease_us}, 1, "the epoch")
+
+
+def _check(ledger: str, write: Write, changed_rows: int) -> None:
+    """Raise `Fenced` or `LedgerBroken` if a write has changed a wrong number of rows."""
+    if write.name == _OWNER_ADVANCE and changed_rows != write.rows:
+        raise Fenced(ledger, write.parameters["epoch"])
+    check_row_count(ledger, write, changed_rows)
 
 
 async def rollback(session: Session) -> None:
@@ -47,7 +65,13 @@ class CommitWriter:
         self._session = session
         self._failpoint = failpoint
         self._lease_us = lease_us
+        self._has_functions = False
         self.checkpoints = True
+
+    async def start(self) -> None:
+        """Prepare the session for commits of one statement, and find out whether the ledger has checkpoints."""
+        self._has_functions = await one_statement.create_functions(self._session)
+        self.checkpoints = await self._session.value("checkpoints_any")
 
     async def write(self, batch: PreparedCommit) -> int:
         """Write a commit in one transaction and return the number of purged rows.
@@ -57,36 +81,52 @@ class CommitWriter:
             LedgerBroken: a stored fence or row did not match; nothing was written.
         """
         purged = 0
-        await self._session.change("commit_begin", {})
         try:
-            self._failpoint("ledger.begin")
-            await check_epoch(self._session, self._ledger, batch.owner, self._lease_us)
-            self._failpoint("ledger.owner")
-            for family, rows in batch.families:
-                for write in rows:
-                    await self._write(write)
-                if family == "purged":
-                    purged = await self._purge(batch.purged, batch.purge_rows)
-                elif family == "saved":
-                    self.checkpoints = True
-                self._failpoint(f"ledger.{family}")
-            self._failpoint("ledger.before_commit")
-            await self._session.change("commit_end", {})
+            if self._fits_one_statement(batch):
+                await self._send_together(batch)
+            else:
+                purged = await self._send_separately(batch)
         except BaseException:
+            # After one statement too: if that was cancelled, this waits until the server has stopped running it.
             await rollback(self._session)
             raise
         self._failpoint("ledger.after_commit")
         return purged
 
-    async def _write(self, write: Write) -> None:
-        if write.name == CHECKPOINTS_REMOVE and not self.checkpoints:
-            return
-        check_row_count(self._ledger, write, await self._session.change(write.name, write.parameters))
+    def _fits_one_statement(self, batch: PreparedCommit) -> bool:
+        if batch.purged or not self._has_functions:
+            return False
+        return one_statement.fits(write for _, writes in batch.families for write in writes)
 
-    async def _purge(self, ranges: Sequence[tuple[int, int]], limit: int) -> int:
-        firsts = [first for first, _ in ranges]
-        lasts = [last for _, last in ranges]
-        chosen = await self._session.rows("purge_choose", firsts=firsts, lasts=lasts, limit=limit)
+    async def _send_together(self, batch: PreparedCommit) -> None:
+        if mismatch := await one_statement.send(self._session, list(self._writes(batch))):
+            _check(self._ledger, mismatch.write, mismatch.changed_rows)
+
+    async def _send_separately(self, batch: PreparedCommit) -> int:
+        purged = 0
+        await self._session.change("commit_begin", {})
+        for write in self._writes(batch):
+            if write.name == PURGE_CHOOSE:
+                purged = await self._purge(write)
+            else:
+                _check(self._ledger, write, await self._session.change(write.name, write.parameters))
+        await self._session.change("commit_end", {})
+        return purged
+
+    def _writes(self, batch: PreparedCommit) -> Iterator[Write]:
+        """Yield a commit's writes in order, and call the failpoints between them."""
+        self._failpoint("ledger.begin")
+        yield _owner_write(batch.owner, self._lease_us)
+        self._failpoint("ledger.owner")
+        for family, writes in batch.families:
+            yield from (write for write in writes if self.checkpoints or write.name != CHECKPOINTS_REMOVE)
+            if family == "saved":
+                self.checkpoints = True
+            self._failpoint(f"ledger.{family}")
+        self._failpoint("ledger.before_commit")
+
+    async def _purge(self, selection: Write) -> int:
+        chosen = await self._session.rows(selection.name, **selection.parameters)
         if not chosen:
             return 0
         ids: dict[str, Any] = {"ids": [task for task, _ in chosen]}

@@ -13,6 +13,9 @@ from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.task import Batch, BatchState, Failure, Task
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, entry_changes, record_changes
 
+PURGE_CHOOSE: Final = "purge_choose"
+"""The statement that selects the tasks to purge. `CommitWriter` then deletes them."""
+
 
 def growth(shards: Iterable[int], step: int) -> dict[str, list[int]]:
     """Build the parameters of `shards_grow`: each entry in `shards` adds `step` (1 or −1) to that shard's count."""
@@ -274,6 +277,10 @@ def _intake_writes(commit: Commit) -> list[Write]:
     return [Write("intake_remove", {"places": list(commit.taken)}, len(commit.taken), "a row of the intake")]
 
 
+def _purge_writes(commit: Commit) -> list[Write]:
+    return [Write(PURGE_CHOOSE, {**_columns(("firsts", "lasts"), commit.purged), "limit": commit.purge_rows})]
+
+
 MAKERS: Final[Makers] = {
     "shards": _shard_writes,
     "batches": _batch_writes,
@@ -299,5 +306,5 @@ MAKERS: Final[Makers] = {
     "steps_gone": lambda commit: [Write("steps_remove", _columns(("runs", "numbers", "items"), commit.steps_gone))],
     "steps": _step_writes,
     "taken": _intake_writes,
-    "purged": lambda _: [],  # `CommitWriter` deletes these rows itself
+    "purged": _purge_writes,
 }

@@ -161,9 +161,9 @@ class Session:
         count = tag.rpartition(" ")[2]
         return int(count) if count.isdecimal() else 0
 
-    async def script(self, text: str) -> None:
-        """Run a SQL script, which may contain several statements."""
-        await self._watch(self._connection.execute(text))
+    async def script(self, text: str, *values: Any) -> None:
+        """Run a SQL script, which may contain several statements unless it has `values` for $1, $2, …."""
+        await self._watch(self._connection.execute(text, *values))
 
     async def listen(self, channel: str, on_notify: Callable[[], None]) -> None:
         """Call `on_notify` on the event loop for each notification on `channel`, and when the connection ends."""

@@ -1,6 +1,6 @@
 -- One statement for each family (field) of a Commit. Rows are passed as one array per column, so that no statement runs
 -- more than once. Arrays cast from text are built by `_array` in postgres/rows.py; they appear only in `unnest`, where
--- they are parsed once.
+-- they are parsed once. Cast every parameter: postgres/one_statement.py takes the types of its functions from the casts.
 
 -- name: commit_begin
 -- Begin a write transaction. Two owners can conflict only on the owner row, which the next statement locks.
