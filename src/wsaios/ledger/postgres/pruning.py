@@ -1,10 +1,11 @@
 """Incremental pruning and consistency checks for a PostgreSQL ledger."""
 
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
 import asyncpg
+import msgspec
 
 from wsaios.kernel.ports.failpoints import Failpoint
 from wsaios.kernel.ports.filters import ID_MAX
@@ -13,6 +14,15 @@ from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.partitions import Partitions
 from wsaios.ledger.postgres.rows import growth
 from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS, ORDER_CHECKS
+from wsaios.ledger.prune_periods import (
+    ALL_TIME,
+    MIN_KEPT_ROWS,
+    Period,
+    PeriodSearch,
+    StoredPeriods,
+    decode_periods,
+    within,
+)
 from wsaios.ledger.statements import POSTGRES_WITH_ORDER_KEYS
 
 
@@ -26,6 +36,7 @@ class Pruner:
         self._lease_us = lease_us
         self._partitions = Partitions(ledger, session, lease_us)
         self._from_us = self._deleted_from_us = 0
+        self._periods: tuple[Period, ...] = ALL_TIME
         self._beyond = 0
 
     async def delete_batch(self, epoch: int, batch: int) -> bool:
@@ -66,7 +77,12 @@ class Pruner:
             self._failpoint("prune.begin")
             removed = dropped + await self._runs(before_us, limit)
             self._failpoint("prune.runs")
-            expired, self._from_us = await self._outcomes(self._from_us, before_us, self._beyond, limit)
+            if in_memory is None:
+                self._periods = ALL_TIME
+            elif not self._from_us:
+                self._periods = await self._find_periods(before_us)
+            periods = within(self._periods, self._from_us, before_us)
+            expired, self._from_us = await self._outcomes(periods, before_us, self._beyond, limit)
             removed += expired + await self._rows_of_deleted_batches(limit)
             self._failpoint("prune.outcomes")
             clock_us = await self._session.value("clock_of")
@@ -107,26 +123,48 @@ class Pruner:
             await self._run("definitions_forget")
         return removed + gone
 
+    async def _find_periods(self, before_us: int) -> tuple[Period, ...]:
+        """Update and return the periods outside which only rows of kept batches have finished."""
+        rows = await self._session.rows("periods_of", before_us=before_us, min_rows=MIN_KEPT_ROWS)
+        if not rows:
+            return ALL_TIME
+        record, latest_us = rows[0]
+        stored = decode_periods(record)
+        is_valid = stored.checksum == await self._session.value("kept_checksum", created_us=stored.searched_us)
+        search = PeriodSearch(stored if is_valid else StoredPeriods(), latest_us)
+        while period := search.next_period():
+            first_us = await self._session.value("first_not_kept", **period._asdict(), created_us=search.searched_us)
+            search.narrow(first_us)
+        updated = search.result(await self._session.value("kept_checksum", created_us=search.searched_us))
+        if updated != stored:
+            await self._run("periods_put", value=msgspec.json.encode(updated))
+        return updated.periods
+
     async def _rows_of_deleted_batches(self, limit: int) -> int:
         """Delete these row by row, without waiting until their day's partition can be dropped."""
         shards = await self._session.value("shards_of_deleted")
         if not shards:
             return 0
-        removed, self._deleted_from_us = await self._outcomes(self._deleted_from_us, ANY_AGE_US, ID_MAX, limit, shards)
+        periods = [Period(self._deleted_from_us, ANY_AGE_US)]
+        removed, self._deleted_from_us = await self._outcomes(periods, ANY_AGE_US, ID_MAX, limit, shards)
         if removed:
             self._partitions.discard_count()
         return removed
 
     async def _outcomes(
-        self, from_us: int, before_us: int, beyond: int, limit: int, only_shards: Sequence[int] = ()
+        self, periods: Iterable[Period], before_us: int, beyond: int, limit: int, only_shards: Sequence[int] = ()
     ) -> tuple[int, int]:
         """Delete outcomes, and return their number and the `from_us` of the next step.
 
         With that cursor, rows that must stay are scanned once per sweep instead of at every step.
         """
         pinned = await self._session.value("pins_take")
-        place = {"from_us": from_us, "before_us": before_us, "beyond": beyond, "shards": list(only_shards)}
-        chosen = await self._session.rows("prune_choose", **place, pinned=pinned, limit=limit)
+        filters = {"before_us": before_us, "beyond": beyond, "shards": list(only_shards), "pinned": pinned}
+        chosen: list[asyncpg.Record] = []
+        for period in periods:
+            chosen += await self._session.rows("prune_choose", **period._asdict(), **filters, limit=limit - len(chosen))
+            if len(chosen) == limit:
+                break
         if chosen:
             await self._session.value("pruned_note", ended_us=chosen[-1][2])
             ids: Mapping[str, Any] = {"ids": [task for task, _, _ in chosen]}

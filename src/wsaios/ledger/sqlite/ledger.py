@@ -187,6 +187,7 @@ class SqliteLedger:
                 connection.execute(self._sql["waits_set_back"], {"now_us": now_us})
                 moved = connection.changes()
                 connection.execute(self._sql["clock_set_back"], {"now_us": now_us})
+                connection.execute(self._sql["prune_progress_forget"])
             return moved
 
     def reads(self) -> Reads:

@@ -1,7 +1,7 @@
 """Incremental pruning and consistency checks for a SQLite ledger."""
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -10,6 +10,15 @@ import msgspec
 
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.prepared import ANY_AGE_US, CHECKS, OF_ENDED_TASKS, ORDER_CHECKS, as_json
+from wsaios.ledger.prune_periods import (
+    ALL_TIME,
+    MIN_KEPT_ROWS,
+    Period,
+    PeriodSearch,
+    StoredPeriods,
+    decode_periods,
+    within,
+)
 from wsaios.ledger.sqlite.commit import check_epoch
 from wsaios.ledger.statements import SQLITE_WITH_ORDER_KEYS
 
@@ -28,6 +37,7 @@ class Pruner:
         self._connection = connection
         self._sql = sql
         self._from_us = self._deleted_from_us = 0
+        self._periods: tuple[Period, ...] = ALL_TIME
 
     def delete_batch(self, epoch: int, batch: int) -> bool:
         """Delete the record of a finished batch, and return whether there was one. Raises `Fenced`."""
@@ -48,10 +58,15 @@ class Pruner:
             self._failpoint("prune.begin")
             removed = self._runs(before_us, limit)
             self._failpoint("prune.runs")
-            expired, self._from_us = self._outcomes(self._from_us, before_us, limit)
+            if in_memory is None:
+                self._periods = ALL_TIME
+            elif not self._from_us:
+                self._periods = self._find_periods(before_us)
+            periods = within(self._periods, self._from_us, before_us)
+            expired, self._from_us = self._outcomes(periods, before_us, limit)
             removed += expired + self._rows_of_deleted_batches(limit)
             self._failpoint("prune.outcomes")
-            clock_us = self._connection.execute(self._sql["clock_of"]).get
+            clock_us = self._value("clock_of")
             removed += self._run("keys_forget", now_us=clock_us, limit=limit)
             removed += self._run("records_forget", now_us=clock_us, limit=limit)
             self._failpoint("prune.keys")
@@ -92,20 +107,45 @@ class Pruner:
             self._run("definitions_forget")
         return removed + gone
 
+    def _find_periods(self, before_us: int) -> tuple[Period, ...]:
+        """Update and return the periods outside which only rows of kept batches have finished."""
+        row = self._value("periods_of", before_us=before_us, min_rows=MIN_KEPT_ROWS)
+        if row is None:
+            return ALL_TIME
+        record, latest_us = row
+        stored = decode_periods(record)
+        is_valid = stored.checksum == self._value("kept_checksum", created_us=stored.searched_us)
+        search = PeriodSearch(stored if is_valid else StoredPeriods(), latest_us)
+        while period := search.next_period():
+            first_us = self._value("first_not_kept", **period._asdict(), created_us=search.searched_us)
+            search.narrow(first_us)
+        updated = search.result(self._value("kept_checksum", created_us=search.searched_us))
+        if updated != stored:
+            self._run("periods_put", value=msgspec.json.encode(updated))
+        return updated.periods
+
     def _rows_of_deleted_batches(self, limit: int) -> int:
-        shards = self._connection.execute(self._sql["shards_of_deleted"]).get
+        shards = self._value("shards_of_deleted")
         if shards == "[]":
             return 0
-        removed, self._deleted_from_us = self._outcomes(self._deleted_from_us, ANY_AGE_US, limit, shards)
+        periods = [Period(self._deleted_from_us, ANY_AGE_US)]
+        removed, self._deleted_from_us = self._outcomes(periods, ANY_AGE_US, limit, shards)
         return removed
 
-    def _outcomes(self, from_us: int, before_us: int, limit: int, only_shards: str = "[]") -> tuple[int, int]:
+    def _outcomes(
+        self, periods: Iterable[Period], before_us: int, limit: int, only_shards: str = "[]"
+    ) -> tuple[int, int]:
         """Delete outcomes, and return their number and the `from_us` of the next step.
 
         With that cursor, rows that must stay are scanned once per sweep instead of at every step.
         """
-        place = {"from_us": from_us, "before_us": before_us, "shards": only_shards, "limit": limit}
-        chosen = _CHOSEN.decode(self._connection.execute(self._sql["prune_choose"], place).get)
+        filters = {"before_us": before_us, "shards": only_shards}
+        chosen: list[tuple[int, int, int]] = []
+        for period in periods:
+            encoded = self._value("prune_choose", **period._asdict(), **filters, limit=limit - len(chosen))
+            chosen += _CHOSEN.decode(encoded)
+            if len(chosen) == limit:
+                break
         if chosen:
             ids = as_json([task for task, _, _ in chosen])
             for name in OF_ENDED_TASKS:
@@ -113,6 +153,9 @@ class Pruner:
             shards = Counter(shard for _, shard, _ in chosen)
             self._run("shards_grow", rows=as_json([(shard, -count) for shard, count in shards.items()]))
         return len(chosen), chosen[-1][2] if len(chosen) == limit else 0
+
+    def _value(self, name: str, **parameters: Any) -> Any:
+        return self._connection.execute(self._sql[name], parameters).get
 
     def _run(self, name: str, **parameters: Any) -> int:
         self._connection.execute(self._sql[name], parameters)

@@ -1,19 +1,22 @@
 """Deletes finished work from the ledger in small chunks, after its retention time or when its batch is deleted."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.ledger import Ledger
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
-from wsaios.scheduler.runtime.prune_blobs import BlobSweep
-from wsaios.scheduler.runtime.prune_steps import StepSweep
+from wsaios.scheduler.runtime.sweeps.blobs import BlobSweep
+from wsaios.scheduler.runtime.sweeps.shutdown import ShutdownSweeps
+from wsaios.scheduler.runtime.sweeps.steps import StepSweep
+from wsaios.scheduler.runtime.sweeps.sweep import Sweep
 
+T = TypeVar("T")
 Fact = tuple[str, str, Any]
 RETENTION_S: Final = 7 * 86_400.0
 MAX_RETENTION_S: Final = 1e10
@@ -21,6 +24,8 @@ _RETENTION_FACT: Final = ("retention", "seconds")
 _INTERVAL_S: Final = 600.0
 _FIRST_DELAY_S: Final = 60.0
 _AT_SHUTDOWN_S: Final = 2.0
+_IDLE_PAGES_AT_SHUTDOWN: Final = 4
+"""How many full pages of records a short program may read in vain. Each row that it has pruned allows one more."""
 _CHUNK_ROWS: Final = 1000
 _PAUSE_S: Final = 0.05
 _MIN_BLOB_AGE_US: Final = 3_600_000_000
@@ -43,6 +48,7 @@ class Pruning:
         self._retention_us: int | None = None
         self._task: asyncio.Task[None] | None = None
         self._done_once = False
+        self._pruned_rows = 0
         self.not_erased = ""
         """Why the ledger's files may still hold a deleted batch, or an empty string. Each round tries again."""
 
@@ -58,6 +64,7 @@ class Pruning:
     def start(self) -> None:
         """Start pruning. The first round waits a minute, since the program may want to read or retry old work."""
         self._done_once = False
+        self._pruned_rows = 0
         self._task = asyncio.get_running_loop().create_task(self._run(), name="wsaios-prune")
 
     async def stop(self) -> None:
@@ -69,19 +76,29 @@ class Pruning:
             await asyncio.gather(task, return_exceptions=True)
 
     async def catch_up(self) -> None:
-        """At shutdown, prune for up to two seconds if no round has finished, so that short programs prune too."""
-        if not (self._done_once or self._loop.rebuilding()):
+        """At shutdown, prune for up to two seconds if no round has finished, so that short programs prune too.
+
+        If the sweeps do not finish, store how far they got. The next short program continues there.
+        """
+        if self._done_once or self._retention_us is None or self._loop.rebuilding():
+            return
+        before_us, blobs_before_us = self._expiry_times(self._retention_us)
+        sweeps = ShutdownSweeps(self._ledger, blobs_before_us)
+        with suppress(TimeoutError, WsaiosError):
+            async with asyncio.timeout(_AT_SHUTDOWN_S):
+                await self._prune_rows(before_us, 0.0)
+                while sweeps.idle_pages < _IDLE_PAGES_AT_SHUTDOWN + self._pruned_rows:
+                    if not await self._as_leader(sweeps.step):
+                        break
+        if sweeps.has_begun:
             with suppress(TimeoutError, WsaiosError):
-                await asyncio.wait_for(self.round(0.0), _AT_SHUTDOWN_S)
+                await asyncio.wait_for(self._as_leader(sweeps.save), _AT_SHUTDOWN_S)
 
     async def round(self, pause_s: float = _PAUSE_S) -> int:
         """Prune everything past its retention time, and return the number of rows deleted."""
         if self._retention_us is None:
             return 0
-        now_us = self._clock.now_us()
-        return await self._prune_before(
-            now_us - self._retention_us, now_us - max(self._retention_us, _MIN_BLOB_AGE_US), pause_s
-        )
+        return await self._prune_before(*self._expiry_times(self._retention_us), pause_s)
 
     async def delete_batch(self, batch_id: int) -> bool:
         """Delete a batch with its rows and the blobs that only they use. Return False if it is unfinished or unknown.
@@ -106,29 +123,43 @@ class Pruning:
         if compact:
             self.not_erased = "" if is_erased else "another program is reading the ledger"
 
+    def _expiry_times(self, retention_us: int) -> tuple[int, int]:
+        """Return the times before which work must have finished, and a blob must have been last used, to be deleted."""
+        now_us = self._clock.now_us()
+        return now_us - retention_us, now_us - max(retention_us, _MIN_BLOB_AGE_US)
+
     async def _prune_before(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
         """Delete the work that finished before `before_us`, then its records, and then old unused blobs."""
+        total = await self._prune_rows(before_us, pause_s)
+        total += await self._run_sweep(StepSweep(self._ledger), pause_s)
+        return total + await self._run_sweep(BlobSweep(self._ledger, blobs_before_us), pause_s)
+
+    async def _prune_rows(self, before_us: int, pause_s: float) -> int:
         total = 0
         deleted = _CHUNK_ROWS
         while deleted >= _CHUNK_ROWS and self._loop.running():
             deleted = await self._loop.run_between_steps(self._prune_chunk, before_us)
             total += deleted
+            self._pruned_rows += deleted
             if deleted >= _CHUNK_ROWS:
                 await asyncio.sleep(pause_s)
-        total += await self._run_sweep(StepSweep(self._ledger), pause_s)
-        return total + await self._run_sweep(BlobSweep(self._ledger, blobs_before_us), pause_s)
+        return total
 
-    async def _run_sweep(self, sweep: BlobSweep | StepSweep, pause_s: float) -> int:
-        more = True
-        while more and self._loop.running():
-            more = await self._loop.run_between_steps(self._step_sweep, sweep)
-            if more:
-                await asyncio.sleep(pause_s)
+    async def _run_sweep(self, sweep: Sweep, pause_s: float) -> int:
+        while self._loop.running():
+            if not await self._as_leader(sweep.step):
+                break
+            await asyncio.sleep(pause_s)
         return sweep.deleted
 
-    def _step_sweep(self, sweep: BlobSweep | StepSweep) -> bool:
-        core = self._loop.core
-        return core is not None and sweep.step(core.table.epoch, self._clock.now_us())
+    async def _as_leader(self, function: Callable[[int, int], T]) -> T | None:
+        """Call a function between two steps, with the epoch and the time. Return None while the core is rebuilt."""
+
+        def call() -> T | None:
+            core = self._loop.core
+            return None if core is None else function(core.table.epoch, self._clock.now_us())
+
+        return await self._loop.run_between_steps(call)
 
     def _prune_chunk(self, before_us: int) -> int:
         # This runs between two steps, so the core's set of shards cannot change during the call.

@@ -23,8 +23,8 @@ from wsaios.ledger.sqlite.erasing import SMALL_BYTES
 from wsaios.ledger.sqlite.restore import restore as restore_file
 from wsaios.scheduler.runtime.clock_check import check_clock
 from wsaios.scheduler.runtime.prune import retention_of
-from wsaios.scheduler.runtime.prune_blobs import BlobSweep
-from wsaios.scheduler.runtime.prune_steps import StepSweep
+from wsaios.scheduler.runtime.sweeps.blobs import BlobSweep
+from wsaios.scheduler.runtime.sweeps.steps import StepSweep
 
 MAX_DAYS: Final = 36_500.0
 _DAY_S: Final = 86_400

@@ -28,6 +28,41 @@ DELETE FROM batch WHERE id = :id::bigint AND NOT unfinished;
 SELECT ARRAY(SELECT id FROM shard
 WHERE batch <> 0 AND tasks > 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch));
 
+-- name: periods_of
+-- Select the stored periods in which tasks may be prunable (prune_periods.py), and the last finish time before before_us.
+-- Returns no row unless the kept batches of that age have at least min_rows rows.
+-- Returns: (record or NULL, ended_us or 0)
+-- Parameters: before_us, min_rows
+SELECT
+    (SELECT value FROM record WHERE collection = 'pruning'::bytea AND key = 'periods'::bytea),
+    (SELECT coalesce(max(ended_us), 0) FROM outcome WHERE ended_us < least(:before_us::bigint, (SELECT clock_us + 1 FROM owner)))
+WHERE (SELECT sum(rows) FROM batch WHERE keep AND created_us < :before_us::bigint) >= :min_rows::bigint;
+
+-- name: periods_put
+-- Store those periods.
+-- Parameters: value
+INSERT INTO record (collection, key, expires_us, value) VALUES ('pruning'::bytea, 'periods'::bytea, 0, :value::bytea)
+ON CONFLICT (collection, key) DO UPDATE SET value = excluded.value;
+
+-- name: prune_progress_forget
+-- Delete all records of how far pruning has got. They hold only while the ledger's time does not go back.
+DELETE FROM record WHERE collection = 'pruning'::bytea;
+
+-- name: kept_checksum
+-- Select a checksum of the kept batches that had been created by created_us. It falls when one is released or deleted.
+-- Parameters: created_us
+SELECT CAST(coalesce(sum(1 + id % 2147483647), 0) AS bigint) FROM batch WHERE keep AND created_us <= :created_us::bigint;
+
+-- name: first_not_kept
+-- Select the first finish time in a period of a task outside the kept batches that had been created by created_us.
+-- Parameters: from_us, until_us, created_us
+SELECT ended_us FROM outcome
+WHERE ended_us >= :from_us::bigint AND ended_us < :until_us::bigint AND shard NOT IN (
+    SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id
+    WHERE shard.batch <> 0 AND batch.keep AND batch.created_us <= :created_us::bigint
+)
+ORDER BY ended_us LIMIT 1;
+
 -- name: prune_choose
 -- Work in the record collection durable.kept stays as long as its parent task; the keys there start with its id.
 -- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of batches
@@ -35,14 +70,14 @@ WHERE batch <> 0 AND tasks > 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.i
 -- notified, are in the intake, or are being enqueued. Ids from `beyond` on are left to be dropped with their day's
 -- partition. The intake's parents pass through an array so that they are hashed, however many the planner expects.
 -- Returns: (id, shard, ended_us)
--- Parameters: from_us, before_us, beyond (an id), shards (empty for all), pinned (the result of pins_take, run as an
---     earlier statement), limit
+-- Parameters: from_us and until_us (the part of that time to read), before_us, beyond (an id), shards (empty for all),
+--     pinned (the result of pins_take, run as an earlier statement), limit
 SELECT id, shard, ended_us FROM outcome
-WHERE ended_us >= :from_us::bigint AND ended_us < :before_us::bigint AND id < :beyond::bigint
+WHERE ended_us >= :from_us::bigint AND ended_us < :until_us::bigint AND id < :beyond::bigint
     AND (cardinality(:shards::bigint[]) = 0 OR shard = ANY (:shards::bigint[]))
     AND shard NOT IN (
         SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id
-        WHERE batch.keep OR batch.unfinished OR batch.ended_us >= :before_us::bigint
+        WHERE shard.batch <> 0 AND (batch.keep OR batch.unfinished OR batch.ended_us >= :before_us::bigint)
     )
     AND shard NOT IN (
         SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE shard.batch <> 0 AND EXISTS (

@@ -10,20 +10,55 @@ DELETE FROM batch WHERE id = :id AND NOT unfinished;
 SELECT json_group_array(id) FROM shard
 WHERE batch <> 0 AND tasks > 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch);
 
+-- name: periods_of
+-- Select the stored periods in which tasks may be prunable (prune_periods.py), and the last finish time before before_us.
+-- Returns no row unless the kept batches of that age have at least min_rows rows.
+-- Returns: (record or NULL, ended_us or 0)
+-- Parameters: before_us, min_rows
+SELECT
+    (SELECT value FROM record WHERE collection = 'pruning' AND key = 'periods'),
+    (SELECT coalesce(max(ended_us), 0) FROM outcome WHERE ended_us < min(:before_us, (SELECT clock_us + 1 FROM owner)))
+WHERE (SELECT sum(rows) FROM batch WHERE keep AND created_us < :before_us) >= :min_rows;
+
+-- name: periods_put
+-- Store those periods.
+-- Parameters: value
+INSERT INTO record (collection, key, expires_us, value) VALUES ('pruning', 'periods', 0, :value)
+ON CONFLICT (collection, key) DO UPDATE SET value = excluded.value;
+
+-- name: prune_progress_forget
+-- Delete all records of how far pruning has got. They hold only while the ledger's time does not go back.
+DELETE FROM record WHERE collection = 'pruning';
+
+-- name: kept_checksum
+-- Select a checksum of the kept batches that had been created by created_us. It falls when one is released or deleted.
+-- Parameters: created_us
+SELECT CAST(coalesce(sum(1 + id % 2147483647), 0) AS bigint) FROM batch WHERE keep AND created_us <= :created_us;
+
+-- name: first_not_kept
+-- Select the first finish time in a period of a task outside the kept batches that had been created by created_us.
+-- Parameters: from_us, until_us, created_us
+SELECT ended_us FROM outcome INDEXED BY outcome_by_end
+WHERE ended_us >= :from_us AND ended_us < :until_us AND shard NOT IN (
+    SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id
+    WHERE shard.batch <> 0 AND batch.keep AND batch.created_us <= :created_us
+)
+ORDER BY ended_us LIMIT 1;
+
 -- name: prune_choose
 -- Work in the record collection durable.kept stays as long as its parent task; the keys there start with its id.
 -- Select the prunable outcomes that finished before before_us, in order of finish time. Skips the rows of batches
 -- that are kept or had not finished by then, the tasks of workflow steps, and parents whose dependents have yet to be
 -- notified.
 -- Returns: [[id, shard, ended_us], …]
--- Parameters: from_us, before_us, shards: [id, …] (empty for all), limit
+-- Parameters: from_us and until_us (the part of that time to read), before_us, shards: [id, …] (empty for all), limit
 SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
     SELECT id, shard, ended_us FROM outcome INDEXED BY outcome_by_end
-    WHERE ended_us >= :from_us AND ended_us < :before_us
+    WHERE ended_us >= :from_us AND ended_us < :until_us
     AND (:shards = '[]' OR shard IN (SELECT value FROM json_each(:shards)))
     AND shard NOT IN (
         SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id
-        WHERE batch.keep = 1 OR batch.unfinished = 1 OR batch.ended_us >= :before_us
+        WHERE shard.batch <> 0 AND (batch.keep = 1 OR batch.unfinished = 1 OR batch.ended_us >= :before_us)
     )
     AND shard NOT IN (
         SELECT shard.id FROM batch JOIN shard ON shard.batch = batch.id WHERE shard.batch <> 0 AND EXISTS (

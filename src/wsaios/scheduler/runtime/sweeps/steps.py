@@ -11,79 +11,39 @@ import msgspec
 from wsaios.kernel import accounts
 from wsaios.kernel.durable import FUNCTIONS, KEPT, LATE, SIGNALS, STEPS, end_of, prefix_of
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.ports.ledger import (
-    BatchById,
-    ById,
-    Commit,
-    IdempotencyRow,
-    Ledger,
-    Query,
-    QueryResult,
-    RecordsBetween,
-    RecordsByKey,
-    RunsById,
-)
+from wsaios.kernel.ports.ledger import BatchById, Commit, IdempotencyRow, RecordsByKey, RunsById
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.stored_text import STORED_TEXTS, TEXTS_BY_WORK
 from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
 from wsaios.kernel.usage import DAY_US
 from wsaios.scheduler.core.tasks.kept_answers import KEPT_ANSWERS
+from wsaios.scheduler.runtime.sweeps.sweep import PAGE_RECORDS, Sweep
 
-_PAGE_RECORDS: Final = 1000
 _TASKS_PER_STEP: Final = 100
 _CAP_KEPT_US: Final = 90 * DAY_US
 """How long an account with a cap outlasts its work, because work that it started may still be unfinished."""
 
 
-class StepSweep:
-    """One pass over the records that live as long as a task, batch or run.
-
-    Attributes:
-        deleted: The number of records deleted so far.
-    """
-
-    def __init__(self, ledger: Ledger) -> None:
-        self.deleted = 0
-        self._ledger = ledger
-        self._epoch = 0
-        self._now_us = 0
-        self._steps = self._sweep()
-
-    def step(self, epoch: int, now_us: int) -> bool:
-        """Do a small part of the pass as the leader, and return whether more remains. Blocks."""
-        self._epoch = epoch
-        self._now_us = now_us
-        return next(self._steps, False)
+class StepSweep(Sweep):
+    """One pass over the records that live as long as a task, batch or run."""
 
     def _sweep(self) -> Iterator[bool]:
-        """Go through each collection of records, and yield after each small part."""
-        for page in self._pages(FUNCTIONS, ""):
-            pruned = sorted(self._pruned_tasks({int(record.key.rstrip("/")) for record in page}))
-            for start in range(0, len(pruned), _TASKS_PER_STEP):
-                self._delete_functions(pruned[start : start + _TASKS_PER_STEP])
-                yield True
-            yield True
-        for page in self._pages(LOGGED, ""):
-            self._delete_logs([record.key for record in page])
-            yield True
-        for page in self._pages(KEPT_ANSWERS, ""):
-            pruned = sorted(self._pruned_tasks({int(record.key) for record in page}))
-            changes = [RecordChange(KEPT_ANSWERS, str(task), None) for task in pruned]
-            self._write(Commit(self._epoch, self._now_us, records=changes))
-            yield True
-        for page in self._pages(KEPT, ""):
-            parents = self._pruned_tasks({_parent_of(record) for record in page})
-            self._release_children([record for record in page if _parent_of(record) in parents])
-            yield True
-        for page in self._pages(accounts.ACCOUNTS, ""):
-            self._delete_accounts(page)
-            yield True
-        for page in self._pages(TEXTS_BY_WORK, ""):
-            self._delete_texts([record.key for record in page])
-            yield True
+        yield from self._visit(FUNCTIONS, self._delete_functions)
+        yield from self._visit(LOGGED, self._delete_logs)
+        yield from self._visit(KEPT_ANSWERS, self._delete_answers)
+        yield from self._visit(KEPT, self._release_children)
+        yield from self._visit(accounts.ACCOUNTS, self._delete_accounts)
+        yield from self._visit(TEXTS_BY_WORK, self._delete_texts)
 
-    def _delete_texts(self, links: list[str]) -> None:
+    def _delete_answers(self, page: list[Record]) -> None:
+        """Delete the answers that were kept for tasks that have been pruned."""
+        pruned = sorted(self._pruned_tasks({int(record.key) for record in page}))
+        changes = [RecordChange(KEPT_ANSWERS, str(task), None) for task in pruned]
+        self._write(Commit(self._epoch, self._now_us, records=changes))
+
+    def _delete_texts(self, page: list[Record]) -> None:
         """Delete the texts of documents whose batch or run has been deleted or pruned."""
+        links = [record.key for record in page]
         pruned = self._pruned_work({link.partition("/")[0] for link in links})
         changes = []
         for link in links:
@@ -123,64 +83,56 @@ class StepSweep:
         pruned = {name for name in batches if not self._ask(BatchById(decode(name, "batch"))).batches}
         return pruned | set(map(encode, self._pruned_tasks(tasks))) | {encode(run_id, "run") for run_id in runs}
 
-    def _delete_functions(self, tasks: list[int]) -> None:
-        """Delete the steps, events and other records of these durable functions."""
+    def _delete_functions(self, page: list[Record]) -> str | None:
+        """Delete the steps, events and other records of some pruned durable functions. Return the next one's key."""
+        pruned = sorted(self._pruned_tasks({int(record.key.rstrip("/")) for record in page}))
         changes = [
             RecordChange(collection, record.key, None)
-            for task in tasks
+            for task in pruned[:_TASKS_PER_STEP]
             for collection in (STEPS, SIGNALS, LATE, FUNCTIONS)
-            for page in self._pages(collection, prefix_of(task))
-            for record in page
+            for record in self._records_under(collection, prefix_of(task))
         ]
         self._write(Commit(self._epoch, self._now_us, records=changes))
+        return prefix_of(pruned[_TASKS_PER_STEP]) if len(pruned) > _TASKS_PER_STEP else None
 
-    def _delete_logs(self, prefixes: list[str]) -> None:
+    def _delete_logs(self, page: list[Record]) -> None:
         """Delete the logs of those of these tasks that have been pruned."""
-        pruned = self._pruned_tasks({task_in(prefix) for prefix in prefixes})
-        prefixes = [prefix for prefix in prefixes if task_in(prefix) in pruned]
+        task_of = {record.key: task_in(record.key) for record in page}
+        pruned = self._pruned_tasks(set(task_of.values()))
+        prefixes = [prefix for prefix, task in task_of.items() if task in pruned]
         changes = [RecordChange(LOGS, key, None) for prefix in prefixes for key in log_keys(prefix)]
         changes += [RecordChange(LOGGED, prefix, None) for prefix in prefixes]
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
-    def _release_children(self, records: list[Record]) -> None:
-        """Delete the records that protect children from pruning.
+    def _release_children(self, page: list[Record]) -> None:
+        """Delete the records with which pruned parents protected their children from pruning.
 
         A child's idempotency key gets its usual expiry back, unless another parent still protects the child.
         """
+        parents = self._pruned_tasks({_parent_of(record) for record in page})
+        records = [record for record in page if _parent_of(record) in parents]
         deleted_keys = {record.key for record in records}
         keys = {}
         for record in records:
             if record.value:
                 row = msgspec.json.decode(record.value, type=IdempotencyRow)
-                protections = (other for page in self._pages(KEPT, prefix_of(row.task)) for other in page)
+                protections = self._records_under(KEPT, prefix_of(row.task))
                 if all(protection.key in deleted_keys for protection in protections):
                     keys[row.tenant, row.key] = row
         changes = [RecordChange(KEPT, key, None) for key in sorted(deleted_keys)]
         self._write(Commit(self._epoch, self._now_us, records=changes, keys=list(keys.values())))
 
-    def _pruned_tasks(self, tasks: set[int]) -> set[int]:
-        """Return those of these tasks that the ledger no longer has."""
-        answer = self._ask(ById(tuple(tasks)))
-        return tasks - {task.id for task in answer.tasks} - {outcome.id for outcome in answer.outcomes}
-
-    def _pages(self, collection: str, prefix: str) -> Iterator[list[Record]]:
+    def _records_under(self, collection: str, prefix: str) -> Iterator[Record]:
         low = prefix
-        high = end_of(prefix)
-        while page := self._ask(
-            RecordsBetween(collection, low, high, _PAGE_RECORDS, descending=False, now_us=0)
-        ).records:
-            yield page
-            if len(page) < _PAGE_RECORDS:
+        while page := self._page(collection, low, end_of(prefix)):
+            yield from page
+            if len(page) < PAGE_RECORDS:
                 return
             low = page[-1].key + "\0"
 
-    def _ask(self, query: Query) -> QueryResult:
-        return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]
-
     def _write(self, commit: Commit) -> None:
-        if commit.records:
-            self._ledger.commit(commit)
-            self.deleted += len(commit.records)
+        super()._write(commit)
+        self.deleted += len(commit.records)
 
 
 def _parent_of(record: Record) -> int:
