@@ -12,6 +12,7 @@ Details of the design in docs/adr/0025:
   its statement: the successor would be blocked too.
 - After a server restart or promotion, or a break in its own contact, a successor waits one lease, because the owner
   could not renew. It leaves the lock alone meanwhile: other successors would take its holder for a busy owner.
+- A successor has no lease while it migrates the schema. Others wait for it, and never terminate a migration at work.
 - An owner stops dispatching at 80 % of its lease until the database confirms it.
 """
 
@@ -26,7 +27,7 @@ import asyncpg
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.ledger.ownership import LEASE_S, Holder
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.postgres.schema import tables_in
+from wsaios.ledger.postgres.schema import UPGRADE_WAIT_S, tables_in
 
 _POLL_S: Final = 0.02
 _GRACE_POLL_S: Final = 0.1
@@ -149,6 +150,10 @@ class LockAcquirer:
         until_s = 0.0
         while True:
             locked = await self._session.value("lock_take", schema=self._schema)
+            if not locked and await self._is_migrating():
+                await self._wait_for_migration()
+                began = time.monotonic()
+                continue
             claim = await self.claim()
             waited_s = time.monotonic() - began
             spares = client and claim is not None and claim.lapsed and claim.holder.kind == "owner"
@@ -225,6 +230,17 @@ class LockAcquirer:
     async def _wait_for_owner(self, grace: ReconnectGrace, since_s: float) -> None:
         """Wait, without touching the lock, until the owner is back or its grace period is over."""
         while await grace.protects(self._session, await self.claim(), since_s):  # noqa: ASYNC110  # no event to await
+            await asyncio.sleep(_GRACE_POLL_S)
+
+    async def _is_migrating(self) -> bool:
+        return bool(await self._session.value("session_migrating", pid=await self._holder_pid()))
+
+    async def _wait_for_migration(self) -> None:
+        """Wait until the lock's holder has migrated the schema. Raise `LedgerOwned` if that takes too long."""
+        until_s = time.monotonic() + UPGRADE_WAIT_S
+        while await self._is_migrating():
+            if time.monotonic() > until_s:
+                raise LedgerOwned(self._ledger, "a process that is migrating it", "try again when that is done")
             await asyncio.sleep(_GRACE_POLL_S)
 
     async def _holder_pid(self) -> int | None:

@@ -15,7 +15,7 @@ from wsaios.ledger.transfer import unfinished
 
 _MIGRATION_TIMEOUT_S: Final = 20.0
 _PAUSE_S: Final = 0.5
-_UPGRADE_WAIT_S: Final = 60.0
+UPGRADE_WAIT_S: Final = 60.0
 _POLL_S: Final = 0.05
 
 
@@ -65,7 +65,9 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
     missing = range(await version_of(session, ledger, schema) + 1, len(migrations("postgres")) + 1)
     while missing:
         try:
-            await _advance(session, schema, missing, failpoint)
+            # Building an index takes longer the more tasks there are.
+            with session.watchdog.without_limit():
+                await _advance(session, schema, missing, failpoint)
             break
         except asyncpg.LockNotAvailableError as error:
             if time.monotonic() > until_s:
@@ -81,6 +83,7 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
     await session.change("commit_begin", {})
     try:
         await session.change("schema_patience", {})
+        await session.change("migration_announce", {})
         if 1 in versions and not await session.value("schema_there", schema=schema):
             await session.change("schema_make", {})
         for version in versions:
@@ -103,7 +106,7 @@ async def require(session: Session, ledger: str, schema: str) -> None:
     known = len(migrations("postgres"))
     version = await version_of(session, ledger, schema)
     usable = oldest_usable("postgres", known)
-    until_s = time.monotonic() + _UPGRADE_WAIT_S
+    until_s = time.monotonic() + UPGRADE_WAIT_S
     pending = True
     while version < usable and pending and time.monotonic() < until_s:
         if pending := await _is_upgrade_pending(session, version):

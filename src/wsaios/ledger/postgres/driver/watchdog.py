@@ -8,7 +8,8 @@ the server whether it is working for the first. A slow statement or transfer is 
 import asyncio
 import socket
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 import asyncpg
@@ -46,7 +47,17 @@ class Watchdog:
         self._dsn = dsn
         self._probe_sql = probe_sql
         self._pid = pid
+        self._allows_long_work = False
         self.unreachable_timeout_s: float | None = None
+
+    @contextmanager
+    def without_limit(self) -> Iterator[None]:
+        """Let statements take any time while the server works on them. `limit_s` applies only if it is unreachable."""
+        self._allows_long_work = True
+        try:
+            yield
+        finally:
+            self._allows_long_work = False
 
     async def watch(self, work: Awaitable[T]) -> T:
         """Await `work` and return its result. If the connection is found to be dead, terminate it, which fails `work`.
@@ -81,6 +92,8 @@ class Watchdog:
             traffic = self.traffic()
             if traffic is None or traffic == before:
                 dead = await self._probe()
+                if dead is False and self._allows_long_work:
+                    began_s = time.monotonic()
                 if dead is None and self.unreachable_timeout_s is not None:
                     dead = time.monotonic() - began_s > self.unreachable_timeout_s
                 if dead or time.monotonic() - began_s > self._limit_s:

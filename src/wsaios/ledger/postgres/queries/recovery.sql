@@ -54,6 +54,22 @@ RESET ROLE;
 -- Limit lock waits in this transaction. While it waits for a table lock, all other users of the table queue behind it.
 SET LOCAL lock_timeout = '200ms';
 
+-- name: migration_announce
+-- Show other sessions that this transaction is a migration, and lift the time limits that would cancel it. The server
+-- ends it if this process hangs, which a session of another role could not tell.
+SELECT set_config(name, value, true) FROM (VALUES
+    ('application_name', 'wsaios migration'), ('statement_timeout', '0'), ('transaction_timeout', '0'),
+    ('idle_in_transaction_session_timeout', '1min')
+) AS wanted (name, value) WHERE current_setting(name, true) IS NOT NULL;
+
+-- name: session_migrating
+-- Check whether a session is applying migrations, and is not known to have stalled between two statements.
+-- Parameters: pid
+SELECT EXISTS (
+    SELECT FROM pg_stat_activity WHERE pid = :pid::integer AND application_name = 'wsaios migration'
+        AND NOT coalesce(state LIKE 'idle%' AND state_change < clock_timestamp() - interval '1 second', false)
+);
+
 -- name: lock_break
 -- Terminate the session of an owner that is dead or whose lease has expired. This releases its lock.
 -- Parameters: pid

@@ -1,0 +1,69 @@
+"""A migration that builds indexes may outlast every timeout, and needs rights that an owner may lack."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import psycopg
+import pytest
+
+from tests.conformance.ledger.ledger_owner import LedgerOwner, outcome, shard, task
+from tests.integration.postgres.older import stop_migrations_at
+from tests.polling import until
+from wsaios.kernel.errors import LedgerOwned
+from wsaios.ledger.postgres.driver.address import address_of
+from wsaios.ledger.postgres.ledger import PostgresLedger
+from wsaios.ledger.statements import migrations
+
+WAIT_FOR_TEST = "SET LOCAL lock_timeout = 0; LOCK TABLE release"
+IS_WAITING = "SELECT 1 FROM pg_locks WHERE relation = 'release'::regclass AND NOT granted"
+
+
+@pytest.mark.slow
+@pytest.mark.regression
+def test_a_long_migration_survives_timeouts_and_another_successor_of_a_dead_owner(postgres, monkeypatch):
+    url = postgres.fresh()
+    with closing(PostgresLedger(url)) as dead:
+        LedgerOwner(dead)
+    monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda name: [*migrations(name), WAIT_FOR_TEST])
+    monkeypatch.setattr("wsaios.ledger.postgres.driver.watchdog.SILENT_S", 1.0)
+    monkeypatch.setattr("wsaios.ledger.postgres.driver.session._RESPONSE_TIMEOUT_S", 2.0)
+    monkeypatch.setattr("wsaios.ledger.postgres.ownership.UPGRADE_WAIT_S", 3.0)
+    with (
+        closing(PostgresLedger(f"{url}&options=-cstatement_timeout%3D2000")) as first,
+        closing(PostgresLedger(url, lock_wait_s=0.1)) as second,
+        ThreadPoolExecutor() as pool,
+        psycopg.connect(postgres.url(), autocommit=True) as admin,
+    ):
+        admin.execute(f"SET search_path = {address_of(url).schema}")
+        admin.execute("UPDATE owner SET lease_until_us = 1, clean = false, started = 'earlier'")
+        with admin.transaction():
+            admin.execute("LOCK TABLE release")
+            opened = pool.submit(first.open, 1, "first")
+            until(lambda: admin.execute(IS_WAITING).fetchone())
+            with pytest.raises(LedgerOwned, match="migrating"):
+                pool.submit(second.open, 1, "second").result(timeout=60)
+        assert opened.result().epoch == 2
+
+
+def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes(postgres, monkeypatch):
+    url = postgres.fresh()
+    schema = address_of(url).schema
+    role = f"{schema}_writer"
+    with monkeypatch.context() as older, closing(PostgresLedger(url)) as ledger:
+        stop_migrations_at(18, older)
+        LedgerOwner(ledger)
+    with (
+        psycopg.connect(postgres.url(), autocommit=True) as admin,
+        closing(PostgresLedger(f"{postgres.url(user=role)}?schema={schema}")) as ledger,
+    ):
+        admin.execute(f"SET search_path = {schema}; CREATE ROLE {role} LOGIN")
+        for objects in ("SCHEMA", "ALL TABLES IN SCHEMA", "ALL SEQUENCES IN SCHEMA"):
+            admin.execute(f"GRANT ALL ON {objects} {schema} TO {role}")
+        owner = LedgerOwner(ledger)
+        owner.write(shards=[shard(1)])
+        owner.end(outcome(owner.add(task(1))[0]))
+        totals = ledger.reads().tenant_totals("default", False)
+        assert totals.size_bytes > 0
+        admin.execute(migrations("postgres")[19])
+        assert admin.execute("SELECT to_regclass('outcome_by_shard') IS NOT NULL").fetchone() == (True,)
+        assert ledger.reads().tenant_totals("default", False) == totals
