@@ -13,6 +13,9 @@ from wsaios.kernel.usage import BY_BATCH, BY_TENANT, GROUPS, NOTHING, Spend, Sub
 from wsaios.scheduler.service.storage.records import RecordService
 
 _PAGE: Final = 1000
+_SHORT_PAGE: Final = 250
+_LONG_HISTORY: Final = 50
+"""If a page ends with this many records of one owner that are too old, the next owner probably has many too."""
 _EPOCH: Final = date(1970, 1, 1)
 _decode: Final = msgspec.json.Decoder(Subtotal).decode
 
@@ -52,13 +55,22 @@ async def _subtotals(
     records: RecordService, collection: str, owner: str | int | None, first_day: int
 ) -> AsyncIterator[Subtotal]:
     prefix, after = ("", "") if owner is None else (Subtotal.prefix(owner), Subtotal.prefix(owner, first_day))
+    page_size = _PAGE
     while True:
-        page = await records.scan(collection, prefix, after, _PAGE, descending=False)
+        page = await records.scan(collection, prefix, after, page_size, descending=False)
         for record in page:
             yield _decode(record.value)
-        if len(page) < _PAGE:
+        if len(page) < page_size:
             return
         after = page[-1].key
+        page_size = _PAGE
+        last = _decode(page[-1].value)
+        if last.day < first_day:
+            # Skip the rest of this owner's earlier days.
+            last_owner = last.tenant if collection == BY_TENANT else last.batch
+            after = max(after, Subtotal.prefix(last_owner, first_day))
+            if page[-_LONG_HISTORY].key.startswith(Subtotal.prefix(last_owner)):
+                page_size = _SHORT_PAGE
 
 
 def _group_value(subtotal: Subtotal, group: str) -> str | date | None:
