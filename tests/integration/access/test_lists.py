@@ -7,6 +7,7 @@ import pytest
 from tests.integration.access.service import flow, started
 from wsaios import AsyncClient
 from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 
 async def _all(page, cursor):
@@ -75,6 +76,23 @@ async def test_lists_of_failures_and_periods_skip_other_tasks_in_one_query(url, 
                     listed = await scheduler.tasks(newest_first=newest_first, **filters)
                 assert [task.id for task in listed] == sorted(expected, reverse=newest_first), filters
                 assert scan.call_count <= 1, filters
+
+
+@pytest.mark.slow
+@pytest.mark.regression
+async def test_the_list_of_a_dormant_tenant_with_many_shards_skips_newer_tasks(url, monkeypatch):
+    monkeypatch.setattr("wsaios.scheduler.service.inspection.inspect.SCAN_ROWS", 10)
+    monkeypatch.setattr("wsaios.scheduler.service.inspection.inspect._SHORT_QUERY_BUDGET", 40)
+    async with started(url) as service:
+        scheduler = service.scheduler
+        await (await scheduler.submit_many("echo", [{}] * 300, tenant="a")).wait()
+        handles = [await scheduler.submit("echo", tenant="a", concurrency_key=str(key)) for key in range(20)]
+        await (await scheduler.submit_many("echo", [{}] * 500)).wait()
+        with mock.patch.object(AsyncReads, "task_scan", autospec=True, side_effect=AsyncReads.task_scan) as scan:
+            listed = await scheduler.tasks(tenant="a", newest_first=True, limit=3)
+        assert [task.id for task in listed] == [handle.id for handle in reversed(handles[-3:])]
+        assert scan.call_count <= 8
+        assert scan.call_args.args[0] is not scheduler._wiring.reads  # noqa: SLF001  # the second connection
 
 
 async def test_the_bytes_of_a_tenant_are_measured_beside_other_queries(url):

@@ -1,5 +1,6 @@
 """Filters for the lists of tasks and batches. An empty or zero field matches any value."""
 
+from collections.abc import Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -30,6 +31,21 @@ class TaskFilter(msgspec.Struct, frozen=True):
         """Whether unfinished tasks can match."""
         return not self.states or not ENDED.issuperset(self.states)
 
+    @property
+    def selects_ended(self) -> bool:
+        """Whether finished tasks can match."""
+        return not self.states or not ENDED.isdisjoint(self.states)
+
+    def cost_by_shard(self, sizes: Sequence[int], lookups_per_shard: int, limit: int) -> int:
+        """Estimate the index lookups and outcomes that it takes to list `limit` tasks from shards of these sizes."""
+        lookups = len(sizes) * lookups_per_shard
+        if not self.selects_ended:
+            return lookups
+        if self.outcome_indexes() != ("id",):
+            # Failures, and the ends of a period, may be anywhere in a shard.
+            return lookups + sum(sizes)
+        return lookups + min(limit * limit, sum(min(size, limit) for size in sizes))
+
     def outcome_indexes(self) -> tuple[OutcomeIndex, ...]:
         """Return the indexes in which a ledger looks for finished tasks, in turn, until it has enough.
 
@@ -37,7 +53,7 @@ class TaskFilter(msgspec.Struct, frozen=True):
         tasks among the next ids, which is why those come first.
         """
         if self.states and State.SUCCEEDED not in self.states:
-            return ("none",) if ENDED.isdisjoint(self.states) else ("unsuccessful",)
+            return ("unsuccessful",) if self.selects_ended else ("none",)
         return ("id", "end") if self.ended_from_us or self.ended_before_us < ID_MAX else ("id",)
 
     def matches(self, shard: Shard, state: int) -> bool:

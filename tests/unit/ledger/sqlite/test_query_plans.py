@@ -10,8 +10,8 @@ from wsaios.ledger.statements import migrations, statements
 LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "idempotency", "fact_log", "record"}
 # Counts for people read everything on purpose; whether there is any row ends with the first.
 WHOLE = {"totals_live", "totals_ended", "checkpoints_any", "copy_counts", "copy_forget_log"}
-# So do the counts of one tenant. A quota bounds the share of the time that it spends on them.
-WHOLE |= {"tenant_live", "tenant_ended", "tenant_bytes"}
+# A tenant's counts read the index of all failures.
+WHOLE |= {"tenant_ended"}
 # And the repair of the clock, which runs without a scheduler.
 WHOLE |= {"waits_set_back"}
 STATEMENTS = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning", "copy")
@@ -68,6 +68,14 @@ def test_no_large_table_is_read_as_a_whole(connection: apsw.Connection, name: st
         ("ahead", "SEARCH live USING COVERING INDEX live_ready (shard=? AND key=? AND id<?)"),
         ("prune_choose", "SEARCH outcome USING COVERING INDEX outcome_by_end (ended_us>? AND ended_us<?)"),
         ("shards_ready", "SEARCH live USING COVERING INDEX live_ready (shard>?)"),
+        ("scan_shards", "SEARCH shard USING INDEX shard_by_tenant (tenant=?)"),
+        ("scan_shards", "SEARCH shard USING INDEX shard_by_handler (handler=?)"),
+        ("shards_live", "SEARCH live USING COVERING INDEX live_waiting (shard=?)"),
+        ("shards_ended", "SEARCH outcome USING INDEX outcome_by_shard (shard=? AND rowid>? AND rowid<?)"),
+        ("tenant_live", "SEARCH live USING COVERING INDEX live_waiting (shard=?)"),
+        ("tenant_bytes", "SEARCH outcome USING INDEX outcome_by_shard (shard=?)"),
+        ("runs_before", "SEARCH run USING INDEX run_unfinished (id<?)"),
+        ("runs_before", "SEARCH run USING INDEX run_by_tenant (tenant=? AND id<?)"),
         ("keys_of", "SEARCH row USING PRIMARY KEY (tenant=? AND key=?)"),
         ("links_of", "SEARCH link USING PRIMARY KEY (parent=?)"),
         ("links_remove_child", "SEARCH link USING COVERING INDEX link_by_child (child=?)"),

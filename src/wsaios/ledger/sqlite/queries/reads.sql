@@ -44,11 +44,56 @@ SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires
     SELECT * FROM live NOT INDEXED WHERE state = 2 AND id > :after ORDER BY id LIMIT :limit
 );
 
--- name: scan_may_match
--- Check whether a shard matches a filter. More than `rows` shards are not searched, and count as a match.
--- Parameters: tenant, handler, rows
-SELECT count(*) > :rows OR max(:tenant IN ('', tenant) AND :handler IN ('', handler))
-FROM (SELECT tenant, handler FROM shard LIMIT :rows + 1);
+-- name: scan_shards
+-- Select the shards of a tenant, a handler or both. Stop after the first for which `budget` index lookups do not suffice.
+-- Returns: [[id, tasks], …], and the lookups that one shard takes (NULL if the ledger lacks the indexes by shard)
+-- Parameters: tenant, handler, batch (0 matches any), budget
+SELECT json_group_array(json_array(id, tasks)), (SELECT 3 FROM sqlite_schema WHERE name = 'outcome_by_shard') FROM (
+    SELECT id, tasks FROM shard WHERE :tenant <> '' AND tenant = :tenant AND :handler IN ('', handler) AND :batch IN (0, batch)
+    UNION ALL
+    SELECT id, tasks FROM shard WHERE :tenant = '' AND handler = :handler AND :batch IN (0, batch)
+    LIMIT :budget / 3 + 1
+);
+
+-- name: shards_live
+-- Select the first matching live tasks of the given shards. Their indexes are not ordered by id, so all must be read.
+-- Returns: [id, …], or NULL if the shards have more than `budget` live tasks in these states
+-- Parameters: shards: [id, …], states: [state, …], low, high, newest_first, limit, budget
+WITH wanted (state) AS (SELECT value FROM json_each(iif(:states = '[]', '[1, 2, 3, 4, 5]', :states))),
+task AS MATERIALIZED (
+    SELECT id FROM live INDEXED BY live_ready
+    WHERE state = 2 AND shard IN (SELECT value FROM json_each(iif(2 IN wanted, :shards, '[]')))
+    UNION ALL
+    SELECT id FROM live INDEXED BY live_by_state
+    WHERE 3 IN wanted AND state = 3 AND state <> 2 AND shard IN (SELECT value FROM json_each(:shards))
+    UNION ALL
+    SELECT id FROM live INDEXED BY live_waiting
+    WHERE +state IN wanted AND state <> 2 AND state <> 3 AND shard IN (SELECT value FROM json_each(:shards))
+    LIMIT :budget + 1
+)
+SELECT iif((SELECT count(*) FROM task) <= :budget, json_group_array(id), NULL) FROM (
+    SELECT id FROM task WHERE id BETWEEN :low AND :high ORDER BY iif(:newest_first, -id, id) LIMIT :limit
+);
+
+-- name: shards_ended
+-- Select the first matching outcomes of the given shards, with at most `per_shard` from each.
+-- Returns: [[id, shard], …]
+-- Parameters: shards: [id, …], states: [state, …], low, high, ended_from_us, ended_before_us, newest_first, per_shard, limit
+WITH matching AS NOT MATERIALIZED (
+    SELECT id, shard FROM outcome INDEXED BY outcome_by_shard
+    WHERE id BETWEEN :low AND :high AND (:states = '[]' OR state IN (SELECT value FROM json_each(:states)))
+        -- Without states and a period, only the index is read.
+        AND (:ended_from_us = 0 OR ended_us >= :ended_from_us)
+        AND (:ended_before_us = 0x7fffffffffffffff OR ended_us < :ended_before_us)
+)
+SELECT json_group_array(json_array(id, shard)) FROM (
+    SELECT task.value AS id, given.value AS shard FROM json_each(:shards) AS given, json_each(iif(
+        :newest_first,
+        (SELECT json_group_array(id) FROM (SELECT id FROM matching WHERE shard = given.value ORDER BY id DESC LIMIT :per_shard)),
+        (SELECT json_group_array(id) FROM (SELECT id FROM matching WHERE shard = given.value ORDER BY id LIMIT :per_shard))
+    )) AS task
+    ORDER BY iif(:newest_first, -task.value, task.value) LIMIT :limit
+);
 
 -- name: scan_edge_up
 -- Select the id up to which neither task table has more than `rows` + 1 rows above the cursor; NULL if both end earlier.
@@ -219,15 +264,19 @@ SELECT json_group_array(json_array(state, tasks)) FROM (
 ) WHERE tasks > 0;
 
 -- name: tenant_live
--- Count one tenant's live tasks by state. Its ready tasks are found by index, however many other tenants have.
+-- Count one tenant's live tasks by state. Of other tenants' tasks, it reads only the running ones.
 -- Returns: [[state, count], …]
 -- Parameters: tenant
 SELECT json_group_array(json_array(state, tasks)) FROM (
     SELECT 2 AS state, count(*) AS tasks FROM live INDEXED BY live_ready
     WHERE state = 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant)
     UNION ALL
-    SELECT state, count(*) FROM live INDEXED BY live_by_state
-    WHERE state <> 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant) GROUP BY state
+    SELECT state, count(*) FROM (
+        SELECT state FROM live INDEXED BY live_by_state
+        WHERE state = 3 AND state <> 2 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant)
+        UNION ALL
+        SELECT state FROM live WHERE state <> 2 AND state <> 3 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant)
+    ) GROUP BY state
 ) WHERE tasks > 0;
 
 -- name: tenant_ended
@@ -255,10 +304,14 @@ SELECT json_group_array(json_array(state, runs)) FROM (
 
 -- name: tenant_bytes
 -- Select the bytes of one tenant's arguments, results, logs, steps and unread events, of its runs' data, and of its
--- workflows' definitions.
+-- workflows' definitions. It names no index of schema 14, because clients also read older ledgers.
 -- Parameters: tenant
+WITH own_shards AS (SELECT id FROM shard WHERE tenant = :tenant)
 SELECT coalesce(sum(size + coalesce((SELECT length(data) FROM payload WHERE payload.id = task.id), 0) + CASE
-    WHEN task.id IN (SELECT CAST(substr(key, 1, 19) AS INTEGER) FROM record WHERE collection = 'durable.functions') THEN (
+    WHEN EXISTS (SELECT 1 FROM record WHERE collection = 'durable.functions') AND EXISTS (
+        SELECT 1 FROM record WHERE collection = 'durable.functions'
+        AND key >= printf('%019d', task.id) AND key < printf('%019d0', task.id)
+    ) THEN (
         SELECT coalesce(sum(length(value)), 0) FROM record WHERE collection IN ('durable.steps', 'durable.signals')
         AND key >= printf('%019d/', task.id) AND key < printf('%019d0', task.id)
     ) ELSE 0
@@ -274,10 +327,14 @@ END), 0) + (
     SELECT coalesce(sum(length(value)), 0) FROM record
     WHERE collection = 'task_logs' AND key > :tenant || char(31) AND key < :tenant || char(32)
 ) FROM (
-    SELECT id, shard, 0 AS size FROM live
+    SELECT id, 0 AS size FROM live INDEXED BY live_ready WHERE state = 2 AND shard IN own_shards
     UNION ALL
-    SELECT id, shard, coalesce(length(result), 0) FROM outcome
-) AS task WHERE shard IN (SELECT id FROM shard WHERE tenant = :tenant);
+    SELECT id, 0 FROM live INDEXED BY live_by_state WHERE state = 3 AND state <> 2 AND shard IN own_shards
+    UNION ALL
+    SELECT id, 0 FROM live WHERE state <> 2 AND state <> 3 AND shard IN own_shards
+    UNION ALL
+    SELECT id, coalesce(length(result), 0) FROM outcome WHERE shard IN own_shards
+) AS task;
 
 -- name: size
 -- Select the size of the database in bytes, without the write-ahead log.
