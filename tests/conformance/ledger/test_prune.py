@@ -4,7 +4,7 @@ import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, task
 from wsaios.kernel.errors import Fenced
-from wsaios.kernel.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, Payload
+from wsaios.kernel.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, Payload, StoredTaskIds
 from wsaios.kernel.states import State
 
 LATER_US = NOW_US + 1_000_000
@@ -101,6 +101,15 @@ def test_a_parent_is_kept_until_its_dependents_are_released(owner: LedgerOwner) 
     assert owner.ledger.prune(LATER_US, 10) == 0
     owner.write(releases_done=[1])
     assert owner.ledger.prune(LATER_US, 10) == 1
+
+
+def test_the_ids_of_pruned_tasks_are_no_longer_stored(owner: LedgerOwner) -> None:
+    _ended(owner, 1)
+    _ended(owner, 2, at_us=LATER_US)
+    owner.add(task(3))
+    owner.ledger.prune(LATER_US, 10)
+    assert owner.ask(StoredTaskIds((4, 3, 2, 1))).ids == [2, 3]
+    assert owner.ask(StoredTaskIds(())).ids == []
 
 
 def test_live_tasks_are_never_pruned(owner: LedgerOwner) -> None:

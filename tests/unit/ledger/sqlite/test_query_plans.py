@@ -96,3 +96,7 @@ def test_an_order_that_an_index_has_is_not_sorted_again(connection: apsw.Connect
         "prune_choose",
     ):
         assert not [step for step in _plan(connection, SQL[name]) if "TEMP B-TREE FOR ORDER BY" in step], name
+
+
+def test_pruning_reads_only_the_steps_of_expired_runs(connection: apsw.Connection) -> None:
+    assert "SCAN step" not in _plan(connection, SQL["steps_forget"])

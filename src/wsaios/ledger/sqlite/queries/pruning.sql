@@ -91,9 +91,9 @@ UPDATE run SET going = 1 WHERE id IN (
 );
 
 -- name: steps_forget
--- Delete the steps of runs that are marked for deletion.
+-- Delete the steps of runs that are marked for deletion. Without the first condition, SQLite reads all steps.
 -- Parameters: limit
-DELETE FROM step WHERE (run, number, item) IN (
+DELETE FROM step WHERE run IN (SELECT id FROM run INDEXED BY run_going WHERE going = 1) AND (run, number, item) IN (
     SELECT step.run, step.number, step.item FROM run INDEXED BY run_going CROSS JOIN step ON step.run = run.id WHERE run.going = 1 LIMIT :limit
 );
 

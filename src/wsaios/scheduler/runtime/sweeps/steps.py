@@ -11,7 +11,7 @@ import msgspec
 from wsaios.kernel import accounts
 from wsaios.kernel.durable import FUNCTIONS, KEPT, LATE, SIGNALS, STEPS, end_of, prefix_of
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.ports.ledger import BatchById, Commit, IdempotencyRow, RecordsByKey, RunsById
+from wsaios.kernel.ports.ledger import BatchesById, Commit, IdempotencyRow, RecordsByKey, RunsById
 from wsaios.kernel.record import Record, RecordChange
 from wsaios.kernel.stored_text import STORED_TEXTS, TEXTS_BY_WORK
 from wsaios.kernel.task_log import LOGGED, LOGS, log_keys, task_in
@@ -79,8 +79,9 @@ class StepSweep(Sweep):
         tasks = {decode(name) for name in names if accounts.kind_of(name) == "task"}
         runs = {decode(name, "run") for name in names if accounts.kind_of(name) == "run"}
         runs -= {run.id for run in self._ask(RunsById(tuple(runs))).runs}
-        batches = [name for name in names if accounts.kind_of(name) == "batch"]
-        pruned = {name for name in batches if not self._ask(BatchById(decode(name, "batch"))).batches}
+        batches = {decode(name, "batch") for name in names if accounts.kind_of(name) == "batch"}
+        batches -= {batch.id for batch in self._ask(BatchesById(tuple(batches))).batches}
+        pruned = {encode(batch_id, "batch") for batch_id in batches}
         return pruned | set(map(encode, self._pruned_tasks(tasks))) | {encode(run_id, "run") for run_id in runs}
 
     def _delete_functions(self, page: list[Record]) -> str | None:

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.durable import end_of
-from wsaios.kernel.ports.ledger import ById, Commit, Ledger, Query, QueryResult, RecordsBetween
+from wsaios.kernel.ports.ledger import Commit, Ledger, Query, QueryResult, RecordsBetween, StoredTaskIds
 from wsaios.kernel.record import Record
 
 PAGE_RECORDS: Final = 1000
@@ -78,8 +78,7 @@ class Sweep(ABC):
 
     def _pruned_tasks(self, tasks: set[int]) -> set[int]:
         """Return those of these tasks that the ledger no longer has."""
-        answer = self._ask(ById(tuple(tasks)))
-        return tasks - {task.id for task in answer.tasks} - {outcome.id for outcome in answer.outcomes}
+        return tasks - set(self._ask(StoredTaskIds(tuple(tasks))).ids)
 
     def _ask(self, query: Query) -> QueryResult:
         return self._ledger.commit(Commit(self._epoch, self._now_us, questions=[query])).answers[0]
