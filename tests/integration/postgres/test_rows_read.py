@@ -25,7 +25,7 @@ async def test_the_tasks_of_other_tenants_are_not_read(postgres, has_statistics)
         owner.write(shards=[shard(1, tenant="quiet"), shard(2)])
         for home, numbers in ((1, range(1, 7)), (2, range(7, 1500))):
             rows = owner.add(*(task(n, State.READY if n % 2 else State.PENDING, shard=home) for n in numbers))
-            owner.end(*map(outcome, rows[::3]))
+            owner.end(*(outcome(row, State.FAILED) for row in rows[::3]))
     session = await Session.open(address_of(url), {**named("reads"), "rows_read": Statement(ROWS_READ, ())}, "owner")
     try:
         if has_statistics:
@@ -35,6 +35,7 @@ async def test_the_tasks_of_other_tenants_are_not_read(postgres, has_statistics)
         where = TaskFilter(tenant="quiet", newest_first=True)
         assert await async_reads._scan_ids(session, where, ID_MAX, 3, 12, 48) == ([6, 5, 4], 4)  # noqa: SLF001
         assert dict(await session.rows("tenant_live", tenant="quiet")) == {State.PENDING: 2, State.READY: 2}
+        assert dict(await session.rows("tenant_ended", tenant="quiet", live=4)) == {State.FAILED: 2}
         assert await session.value("tenant_bytes", tenant="quiet") > 0
         assert 0 < await session.value("rows_read") - before < 200
     finally:

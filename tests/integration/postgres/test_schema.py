@@ -208,7 +208,7 @@ async def test_every_statement_fits_the_schema_and_goes_by_index(postgres: Postg
         "pruned_until",
     }
     for name, (text, parameters) in statements.items():
-        # A tenant's totals read all failures, and its bytes have a fallback for ledgers without the indexes by shard.
+        # A tenant's totals have a fallback for ledgers without the indexes by shard.
         whole = name.startswith(("check_", "totals_")) or name in (
             "facts_all",
             "copy_counts",

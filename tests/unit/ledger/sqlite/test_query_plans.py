@@ -10,7 +10,7 @@ from wsaios.ledger.statements import migrations, statements
 LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "idempotency", "fact_log", "record"}
 # Counts for people read everything on purpose; whether there is any row ends with the first.
 WHOLE = {"totals_live", "totals_ended", "checkpoints_any", "copy_counts", "copy_forget_log"}
-# A tenant's counts read the index of all failures.
+# A tenant's counts read the index of all failures, if the tenant has more tasks than that.
 WHOLE |= {"tenant_ended"}
 # And the repair of the clock, which runs without a scheduler.
 WHOLE |= {"waits_set_back"}

@@ -281,15 +281,25 @@ SELECT json_group_array(json_array(state, tasks)) FROM (
 
 -- name: tenant_ended
 -- Count one tenant's outcomes by state. Its shards count all its tasks, so the successes are those that are neither
--- live nor in the index of the other outcomes.
+-- live nor otherwise ended. Those others are found through its shards, or in the index of all failures if that is smaller.
 -- Returns: [[state, count], …]
 -- Parameters: tenant, live
-WITH others AS (
-    SELECT state, count(*) AS tasks FROM outcome INDEXED BY outcome_unsuccessful
-    WHERE state <> 6 AND shard IN (SELECT id FROM shard WHERE tenant = :tenant) GROUP BY state
+WITH own_shards AS (SELECT id, tasks FROM shard WHERE tenant = :tenant),
+method AS MATERIALIZED (
+    SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'outcome_by_shard') AND (
+        SELECT id FROM outcome INDEXED BY outcome_unsuccessful WHERE state <> 6
+        LIMIT 1 OFFSET (SELECT coalesce(sum(tasks), 0) FROM own_shards)
+    ) IS NOT NULL AS by_shard
+),
+others AS (
+    SELECT state, count(*) AS tasks FROM method CROSS JOIN outcome
+    WHERE by_shard AND +state <> 6 AND shard IN (SELECT id FROM own_shards) GROUP BY state
+    UNION ALL
+    SELECT state, count(*) FROM method CROSS JOIN outcome INDEXED BY outcome_unsuccessful
+    WHERE NOT by_shard AND state <> 6 AND shard IN (SELECT id FROM own_shards) GROUP BY state
 )
 SELECT json_group_array(json_array(state, tasks)) FROM (
-    SELECT 6 AS state, sum(tasks) - :live - (SELECT coalesce(sum(tasks), 0) FROM others) AS tasks FROM shard WHERE tenant = :tenant
+    SELECT 6 AS state, sum(tasks) - :live - (SELECT coalesce(sum(tasks), 0) FROM others) AS tasks FROM own_shards
     UNION ALL
     SELECT state, tasks FROM others
 ) WHERE tasks > 0;
