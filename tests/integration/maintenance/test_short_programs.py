@@ -111,12 +111,11 @@ def test_the_command_also_searches_the_part_that_a_program_has_passed(url):
 def test_a_blob_that_gets_a_task_during_an_interrupted_search_stays(url, time_goes_back):
     fill(url, pruned=[90])
     with opened(url) as owner:
-        # Programs that have time for only a few steps, up to the last record of use.
-        while "90" in keys_in(owner, blobs.USES):
-            sweeps = ShutdownSweeps(owner.ledger, owner.now_us - DAY_US)
-            sweeps.step(owner.epoch, owner.now_us)
-            sweeps.step(owner.epoch, owner.now_us)
-            sweeps.save(owner.epoch, owner.now_us)
+        # Programs whose time is up before the search, as far as the page with the last record of use.
+        for _ in range(12):
+            ShutdownSweeps(owner.ledger, owner.now_us - DAY_US).finish(owner.epoch, owner.now_us)
+        assert "90" not in keys_in(owner, blobs.USES)
+        assert blob_of(90) in keys_in(owner, blobs.LAST_USED)
         if time_goes_back:
             owner.now_us -= 10 * DAY_US
             owner.ledger.set_time_back(owner.now_us)
@@ -127,6 +126,6 @@ def test_a_blob_that_gets_a_task_during_an_interrupted_search_stays(url, time_go
         sweeps = ShutdownSweeps(owner.ledger, owner.now_us - DAY_US)
         while sweeps.step(owner.epoch, owner.now_us):
             pass
-        sweeps.save(owner.epoch, owner.now_us)
+        sweeps.finish(owner.epoch, owner.now_us)
         assert keys_in(owner, blobs.LAST_USED) == [*map(blob_of, RECENT), *used]
         assert keys_in(owner, "pruning") == []

@@ -372,6 +372,30 @@ async def test_tasks_are_pruned_on_time_although_a_wrong_clock_has_raised_their_
     assert place.left() == []
 
 
+async def test_a_day_with_many_kept_rows_is_not_examined_until_they_are_released(place: Place, monkeypatch) -> None:
+    monkeypatch.setattr(partitions, "_MAX_FOLDED_ROWS", 1)
+    kept = batch(first_id(TODAY), rows=2, ended={6: 2}, keep=True, ranges=[(first_id(TODAY) + 1, 2)])
+    place.ledger_owner.write(shards=[shard(9, batch=kept.id)], batches=[kept])
+    rows = place.run(TODAY, 1, 2, of=9)
+    place.run(TODAY, 3)
+    place.on(TODAY + 10)
+    days_asked = []
+    value = Session.value
+
+    def watched(session, name, **given):
+        days_asked.append(given.get("day"))
+        return value(session, name, **given)
+
+    monkeypatch.setattr(Session, "value", watched)
+    place.round(start_us(TODAY + 3))
+    assert place.left() == rows
+    assert TODAY not in days_asked
+    kept.keep = False
+    place.ledger_owner.write(batches=[kept])
+    place.round(start_us(TODAY + 3))
+    assert _name(TODAY) not in await place.days()
+
+
 async def test_days_that_a_batch_keeps_do_not_prolong_a_round(place: Place) -> None:
     place.ledger_owner.write(batches=[batch(50, rows=2, ended={6: 2}, keep=True)])
     rows = place.run(TODAY, 1, of=2) + place.run(TODAY + 1, 1, of=2)

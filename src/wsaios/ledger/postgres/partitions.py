@@ -118,8 +118,10 @@ class Partitions:
         clock_us = await self._session.value("clock_of")
         removed = 0
         self.unfinished = False
-        for day in await make_ahead(self._session, clock_us):
-            if start_us(day + 1) <= before_us:
+        expired = [day for day in await make_ahead(self._session, clock_us) if start_us(day + 1) <= before_us]
+        kept = await self._session.value("days_kept", first_day=expired[0], most=_MAX_FOLDED_ROWS) if expired else []
+        for day in expired:
+            if day not in kept:
                 removed += await self._drop_day(epoch, day, before_us, incremental=incremental)
             if self.unfinished:
                 return removed, first_id(day)

@@ -24,6 +24,7 @@ _RETENTION_FACT: Final = ("retention", "seconds")
 _INTERVAL_S: Final = 600.0
 _FIRST_DELAY_S: Final = 60.0
 _AT_SHUTDOWN_S: Final = 2.0
+_SAVE_TIMEOUT_S: Final = 2.0
 _IDLE_PAGES_AT_SHUTDOWN: Final = 4
 """How many full pages of records a short program may read in vain. Each row that it has pruned allows one more."""
 _CHUNK_ROWS: Final = 1000
@@ -90,9 +91,8 @@ class Pruning:
                 while sweeps.idle_pages < _IDLE_PAGES_AT_SHUTDOWN + self._pruned_rows:
                     if not await self._as_leader(sweeps.step):
                         break
-        if sweeps.has_begun:
-            with suppress(TimeoutError, WsaiosError):
-                await asyncio.wait_for(self._as_leader(sweeps.save), _AT_SHUTDOWN_S)
+        with suppress(TimeoutError, WsaiosError):
+            await asyncio.wait_for(self._as_leader(sweeps.finish), _SAVE_TIMEOUT_S)
 
     async def round(self, pause_s: float = _PAUSE_S) -> int:
         """Prune everything past its retention time, and return the number of rows deleted."""

@@ -135,6 +135,18 @@ DELETE FROM outcome WHERE id = ANY (:ids::bigint[])
     AND id >= (SELECT min(id) FROM unnest(:ids::bigint[]) AS given (id))
     AND id <= (SELECT max(id) FROM unnest(:ids::bigint[]) AS given (id));
 
+-- name: days_kept
+-- Select the days from first_day on in which finished, kept batches have more than `most` rows. Their partitions can be
+-- neither dropped nor folded. A batch counts only if all its ranges of ids begin on its own day.
+-- Parameters: first_day, most
+SELECT ARRAY(
+    SELECT id / day_start(1) FROM batch
+    WHERE id >= day_start(:first_day::integer) AND keep AND state = 1 AND NOT unfinished
+        AND (ranges -> 0 ->> 0)::bigint / day_start(1) = id / day_start(1)
+        AND (ranges -> -1 ->> 0)::bigint / day_start(1) = id / day_start(1)
+    GROUP BY 1 HAVING sum(rows) > :most::bigint
+);
+
 -- name: day_over
 -- Check whether every task of a day finished before before_us, and no kept batch is known to have rows in it. A batch
 -- that was created on an earlier day is found only by day_drop.

@@ -18,16 +18,15 @@ _PROGRESS: Final = "sweeps"
 class ShutdownSweeps:
     """Finishes the stored pass over records and blobs, if there is one, and then makes a whole pass.
 
-    The caller may stop after any step and call `save`. If that is lost, the next program only repeats some steps.
+    The caller may stop after any step and call `finish`. If that is lost, the next program only repeats some steps.
 
     Attributes:
-        has_begun: Whether the stored progress has been read.
         idle_pages: The number of full pages so far in which nothing was to be deleted.
     """
 
     def __init__(self, ledger: Ledger, blobs_before_us: int) -> None:
-        self.has_begun = False
         self.idle_pages = 0
+        self._has_begun = False
         self._ledger = ledger
         self._blobs_before_us = blobs_before_us
         self._stored: bytes | None = None
@@ -35,17 +34,24 @@ class ShutdownSweeps:
 
     def step(self, epoch: int, now_us: int) -> bool:
         """Do a small part as the leader, and return whether more remains. Blocks."""
-        if not self.has_begun:
+        if not self._has_begun:
             self._load(epoch, now_us)
-        sweep = self._remaining[0]
-        idle_before = sweep.idle_pages
-        if not sweep.step(epoch, now_us):
+        while self._remaining:
+            sweep = self._remaining[0]
+            idle_before = sweep.idle_pages
+            if sweep.step(epoch, now_us):
+                self.idle_pages += sweep.idle_pages - idle_before
+                return True
             self._remaining.pop(0)
-        self.idle_pages += sweep.idle_pages - idle_before
-        return bool(self._remaining)
+        return False
 
-    def save(self, epoch: int, now_us: int) -> None:
-        """Store the progress of an unfinished pass, or delete that of a finished one. Blocks."""
+    def finish(self, epoch: int, now_us: int) -> None:
+        """Store the progress of an unfinished pass, or delete that of a finished one. Blocks.
+
+        If there was no time for a step, take one now, so that the pass advances even on a slow database.
+        """
+        if not self._has_begun:
+            self.step(epoch, now_us)
         progress = msgspec.msgpack.encode(self._remaining[0].progress) if self._remaining else None
         if progress != self._stored:
             self._ledger.commit(Commit(epoch, now_us, records=[RecordChange(_PRUNING, _PROGRESS, progress)]))
@@ -56,7 +62,7 @@ class ShutdownSweeps:
             self._stored = records[0].value
             progress = msgspec.msgpack.decode(self._stored, type=SweepProgress)
             self._remaining = self._sweeps_from(progress) + self._remaining
-        self.has_begun = True
+        self._has_begun = True
 
     def _sweeps_from(self, progress: SweepProgress) -> list[Sweep]:
         return [StepSweep(self._ledger, progress), BlobSweep(self._ledger, self._blobs_before_us, progress)]
