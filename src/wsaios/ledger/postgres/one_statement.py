@@ -9,8 +9,8 @@ from functools import cache, lru_cache
 from operator import length_hint
 from typing import Any, Final, NamedTuple
 
-import asyncpg
 import msgspec
+from asyncpg.exceptions import PostgresError
 
 from wsaios.ledger.postgres.driver.errors import LOST
 from wsaios.ledger.postgres.driver.session import Session, Statement, named
@@ -41,7 +41,7 @@ async def create_functions(session: Session) -> bool:
         await session.script(_function_definitions())
     except LOST:
         raise
-    except asyncpg.PostgresError:
+    except PostgresError:
         # For example, the role lacks TEMPORARY, transactions are read-only by default, or an event trigger forbids DDL.
         return False
     return True
@@ -60,7 +60,7 @@ async def send(session: Session, writes: Sequence[Write]) -> Mismatch | None:
         values.append(write.rows if write.matched else None)
     try:
         await session.script(_nested_calls(tuple(write.name for write in writes)), *values)
-    except asyncpg.PostgresError as error:
+    except PostgresError as error:
         fields = error.as_dict()
         if fields.get("sqlstate") != _MISMATCH_SQLSTATE:
             raise
