@@ -6,6 +6,7 @@ from typing import Final
 from benchmarks.call_measures import call_measures
 from benchmarks.comparison.systems import System
 from benchmarks.component_measures import component_measures
+from benchmarks.database_measures import LAST_RELEASE, database_measures
 from benchmarks.design_measures import design_measures
 from benchmarks.designs import DESIGNS
 from benchmarks.durable_measures import durable_measures
@@ -50,7 +51,9 @@ _SUBMIT: Final = Figure("submit_per_s", "rows accepted", "/s", detail=True)
 _SUBMIT_LATENCY: Final = Figure("submit_p50_ms", "until submit returns, p50", "ms", FDATASYNC, detail=True)
 
 
-def catalogue(rows: int | None = None, *, quick: bool = False, headline_tests: str = "") -> list[Measure]:
+def catalogue(
+    rows: int | None = None, *, quick: bool = False, headline_tests: str = "", earlier: str = LAST_RELEASE
+) -> list[Measure]:
     """List every measure in running order. `quick` selects small sizes for a smoke test.
 
     `rows` is the number of tasks in `waiting` (default: ten million); `blocked` uses a tenth of it.
@@ -82,6 +85,7 @@ def catalogue(rows: int | None = None, *, quick: bool = False, headline_tests: s
     measures += failover_measures()
     measures += kafka_measures(quick=quick)
     measures += durable_measures(quick=quick)
+    measures += database_measures(earlier, quick=quick)
     measures += search_measures(headline_tests, quick=quick)
     measures += design_measures(quick=quick)
     measures.append(_local_model(quick=quick))

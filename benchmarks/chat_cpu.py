@@ -15,7 +15,7 @@ import httpx
 from benchmarks.harness.chat_server import chat_server
 from benchmarks.harness.machine import ROOT
 from benchmarks.harness.processes import Job
-from benchmarks.measures.service import served
+from benchmarks.measures.service import metric, served
 
 _WARM_UP: Final = 50
 _CHATS: Final = 1500
@@ -28,8 +28,7 @@ endpoints = [{{ base_url = "{url}" }}, {{ base_url = "{url}" }}]
 
 
 def _cpu_s(service: httpx.Client) -> float:
-    lines = service.get("/metrics").raise_for_status().text.splitlines()
-    return next(float(line.split()[1]) for line in lines if line.startswith("process_cpu_seconds_total"))
+    return metric(service, "process_cpu_seconds_total")
 
 
 def _ms_per_chat(services: list[httpx.Client], model: str, chats: int) -> list[float]:

@@ -17,6 +17,7 @@ import msgspec
 from benchmarks.catalogue import catalogue, select
 from benchmarks.comparison.rounds import measure as measure_peers
 from benchmarks.comparison.systems import System, chosen, systems
+from benchmarks.database_measures import LAST_RELEASE
 from benchmarks.designs import designs_section
 from benchmarks.harness.figures import Measure, Sample, Summary, summarize
 from benchmarks.harness.machine import ROOT, Machine, machine
@@ -48,7 +49,8 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     rows = chosen(systems(quick=options.quick), options.only)
     headline_tests = options.headline_tests and str(Path(options.headline_tests).resolve())
-    measures = select(catalogue(options.rows, quick=options.quick, headline_tests=headline_tests), options.only, rows)
+    known = catalogue(options.rows, quick=options.quick, headline_tests=headline_tests, earlier=options.earlier)
+    measures = select(known, options.only, rows)
     if options.list or not (measures or rows):
         print("\n".join([*(measure.name for measure in catalogue()), *(system.name for system in systems())]))
         return 0 if options.list else 2
@@ -153,6 +155,12 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--rows", type=int, help="tasks in the `waiting` measure; `blocked` uses a tenth (10,000,000)")
     parser.add_argument(
         "--headline-tests", default="", help="CSV of test, views and clicks for `real_scores` (generated rates)"
+    )
+    parser.add_argument(
+        "--earlier",
+        default=LAST_RELEASE,
+        metavar="COMMIT",
+        help="the commit, or the folder of a checkout, that the `database` measures compare with (the last release)",
     )
     parser.add_argument("--folder", help="directory for the temporary ledgers (benchmarks/results)")
     parser.add_argument("--list", action="store_true", help="list the measures and systems, then exit")

@@ -1,6 +1,7 @@
 """The definitions of measures and their figures, and the aggregation of runs into medians and ratios."""
 
-from collections.abc import Iterable, Mapping, Sequence
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from statistics import median
 from typing import Final
 
@@ -111,6 +112,13 @@ def paired_ratio(runs: list[float], baseline: list[float]) -> float | None:
     """Divide each run by the baseline of the same round and return the median, or None if there is no pair."""
     ratios = [run / other for run, other in zip(runs, baseline, strict=False) if other]
     return median(ratios) if ratios else None
+
+
+def time_ms(call: Callable[[], object]) -> float:
+    """Return how long one call takes."""
+    begun = time.perf_counter()
+    call()
+    return (time.perf_counter() - begun) * MS
 
 
 def percentile(values: list[float], percent: float) -> float:

@@ -51,15 +51,16 @@ class Servers:
         return Store(server.fresh(), folder, server.pid)
 
     @contextmanager
-    def database(self, name: str) -> Iterator[Store]:
-        """Create a database and drop it on exit.
+    def database(self, name: str, template: str = "") -> Iterator[Store]:
+        """Create a database, empty or as a copy of `template`, and drop it on exit. A copy needs PostgreSQL 15.
 
         Raises:
             BenchmarkFailed: PostgreSQL is not installed or cannot create the database.
         """
         server, folder = self._running()
+        source = f"TEMPLATE {template} STRATEGY FILE_COPY" if template else ""
         try:
-            asyncio.run(_execute(server.url(), f"CREATE DATABASE {name}"))
+            asyncio.run(_execute(server.url(), f"CREATE DATABASE {name} {source}"))
         except (OSError, PostgresError) as error:
             raise BenchmarkFailed(f"PostgreSQL could not create database {name}: {error}") from error
         try:

@@ -14,7 +14,7 @@ from unittest import mock
 
 import httpx
 
-from benchmarks.harness.figures import MS, Values
+from benchmarks.harness.figures import MS, Values, time_ms
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job
 from benchmarks.measures.service import served
@@ -80,7 +80,7 @@ def measure(job: Job) -> Values:
         # The rounds are interleaved, so that other load on the machine affects all requests alike.
         for _ in range(job.runs):
             for name, call in calls.items():
-                values.setdefault(name, []).append(_time_ms(call))
+                values.setdefault(name, []).append(time_ms(call))
         return values | _chats(http, job.runs)
 
 
@@ -149,21 +149,15 @@ def _chats(http: httpx.Client, runs: int) -> Values:
         http.post("/v1/chat/completions", json=_CHAT_BODY).raise_for_status()
 
     chat()
-    alone_ms = [_time_ms(chat) for _ in range(5 * runs)]
+    alone_ms = [time_ms(chat) for _ in range(5 * runs)]
     with ThreadPoolExecutor(1) as thread:
-        page = thread.submit(_time_ms, partial(_get, http, "/tenants"))
-        beside_ms = [_time_ms(chat)]
+        page = thread.submit(time_ms, partial(_get, http, "/tenants"))
+        beside_ms = [time_ms(chat)]
         while not page.done():
-            beside_ms.append(_time_ms(chat))
-    alone_ms += [_time_ms(chat) for _ in range(5 * runs)]
+            beside_ms.append(time_ms(chat))
+    alone_ms += [time_ms(chat) for _ in range(5 * runs)]
     return {"GET /tenants": [page.result()], CHAT: [fmean(alone_ms)], CHAT_BESIDE_SCAN: [fmean(beside_ms)]}
 
 
 def _get(http: httpx.Client, path: str) -> None:
     http.get(f"/api/v1{path}", timeout=600).raise_for_status()
-
-
-def _time_ms(call: Callable[[], object]) -> float:
-    begun = time.perf_counter()
-    call()
-    return (time.perf_counter() - begun) * MS

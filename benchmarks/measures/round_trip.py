@@ -20,7 +20,7 @@ import msgspec
 from benchmarks.comparison.runner import PEERS, install_peers
 from benchmarks.comparison.supervisor import SupervisedProcess
 from benchmarks.comparison.systems import CELERY_PREFETCH, CELERY_WORKER
-from benchmarks.harness.cpu_time import tree_cpu_s
+from benchmarks.harness.cpu_time import descendants_cpu_s
 from benchmarks.harness.figures import MS, Values, percentile
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import Job
@@ -80,18 +80,14 @@ def _await_listener(port: int) -> None:
 
 def _timed(target: Target, callers: int, n: int) -> Values:
     run(_load(target, callers, 2 * callers), "uvloop")
-    used_s, begun = _servers_cpu_s(), time.perf_counter()
+    used_s, begun = descendants_cpu_s(), time.perf_counter()
     latencies_ms = run(_load(target, callers, n), "uvloop")
     wall_s = time.perf_counter() - begun
     return {
         "per_s": [n / wall_s],
         "p99_ms": [percentile(latencies_ms, 99)],
-        "cpu_us": [(_servers_cpu_s() - used_s) * 1e6 / n],
+        "cpu_us": [(descendants_cpu_s() - used_s) * 1e6 / n],
     }
-
-
-def _servers_cpu_s() -> float:
-    return tree_cpu_s(os.getpid()) - time.process_time()
 
 
 async def _load(target: Target, callers: int, n: int) -> list[float]:

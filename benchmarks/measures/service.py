@@ -70,6 +70,21 @@ def submitter_key(admin: httpx.Client) -> str:
     return str(admin.post("/api/v1/keys", json={"tenant": "bench", "role": "submitter"}).json()["key"])
 
 
+def finish_work(http: httpx.Client, collection: str, body: object, key: str) -> None:
+    """Submit to ``tasks`` or ``runs`` with this key, and wait until the work has succeeded."""
+    headers = {"Authorization": f"Bearer {key}"}
+    accepted = http.post(f"/api/v1/{collection}", json=body, headers=headers).raise_for_status().json()
+    status = http.get(accepted["url"], params={"wait": 50}, headers=headers).raise_for_status().json()
+    if status["state"] != "succeeded":
+        raise AssertionError(f"the work has not succeeded: {status}")
+
+
+def metric(admin: httpx.Client, name: str) -> float:
+    """Return the value of a metric that has no labels."""
+    lines = admin.get("/metrics").raise_for_status().text.splitlines()
+    return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
+
+
 def wait_for_tasks(admin: httpx.Client, acknowledged: int) -> None:
     """Wait until no task is unfinished, and check that as many have succeeded as were acknowledged."""
     while True:

@@ -1,10 +1,11 @@
-"""Time async DBOS workflows with steps. Usage: URL FUNCTIONS:STEPS ...; prints the steps per second of each case."""
+"""Run DBOS workflows with steps on request, as `benchmarks.database_work` runs durable functions. Usage: URL."""
 
 import asyncio
 import sys
-import time
 
 from dbos import DBOS
+
+from benchmarks.peers.protocol import time_cases
 
 
 @DBOS.step()
@@ -19,22 +20,39 @@ async def count(steps: int) -> int:
     return sum([await echo(1) for _ in range(steps)])
 
 
-async def _per_s(functions: int, steps: int) -> float:
-    begun = time.perf_counter()
-    if await asyncio.gather(*(count(steps) for _ in range(functions))) != [steps] * functions:
+@DBOS.step()
+def sync_echo(number: int) -> int:
+    """Return the argument."""
+    return number
+
+
+@DBOS.workflow()
+def sync_count(steps: int) -> int:
+    """Do the same as `count`, without an event loop."""
+    return sum(sync_echo(1) for _ in range(steps))
+
+
+async def functions(workflows: int, steps: int) -> None:
+    """Run asynchronous workflows at once."""
+    if await asyncio.gather(*(count(steps) for _ in range(workflows))) != [steps] * workflows:
         raise AssertionError("a workflow returned a wrong result")
-    return functions * steps / (time.perf_counter() - begun)
 
 
-async def _main(url: str, *cases: str) -> None:
+def sync_function(steps: int) -> None:
+    """Run one synchronous workflow."""
+    if sync_count(steps) != steps:
+        raise AssertionError("a workflow returned a wrong result")
+
+
+async def _main(url: str) -> None:
     url = url.replace("postgresql://", "postgresql+psycopg://")
     # By default SQLAlchemy pings the connection before each transaction.
     engine = {"pool_pre_ping": False}
     DBOS(config={"name": "bench", "system_database_url": url, "log_level": "ERROR", "db_engine_kwargs": engine})
     DBOS.launch()
-    print(*[await _per_s(*map(int, case.split(":"))) for case in cases], flush=True)
+    await time_cases(functions, sync_function)
 
 
 if __name__ == "__main__":
-    asyncio.run(_main(*sys.argv[1:]))
+    asyncio.run(_main(sys.argv[1]))
     DBOS.destroy()

@@ -4,11 +4,15 @@ A client sends ``ready``, with its version and durability, after the warm-up, an
 This module runs in the peers' environment too, so it uses only the standard library.
 """
 
+import asyncio
+import inspect
 import json
 import os
 import sys
 import time
+import timeit
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any
 
 CONFIG: dict[str, Any] = json.loads(os.environ.get("BENCH_CONFIG", "{}"))
@@ -55,6 +59,24 @@ async def drive_async(
     submitted = time.perf_counter()
     correct = await collect(handles)
     _done(correct, begun, submitted)
+
+
+async def time_cases(*cases: Callable[..., Any]) -> None:
+    """Run a case for each line of standard input, and send ``done`` with its seconds. See `harness.programs`.
+
+    A line has the name of a function and its integer arguments. A synchronous function runs in a thread.
+    """
+    by_name = {case.__name__: case for case in cases}
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        name, *arguments = line.split()
+        call = partial(by_name[name], *map(int, arguments))
+        if inspect.iscoroutinefunction(call):
+            begun = time.perf_counter()
+            await call()
+            taken_s = time.perf_counter() - begun
+        else:
+            taken_s = await asyncio.to_thread(timeit.timeit, call, number=1)
+        emit("done", total_s=taken_s)
 
 
 def _done(correct: int, begun: float, submitted: float) -> None:

@@ -23,14 +23,22 @@ COMMITS = {
 PREVIOUS = list(COMMITS)[-1]
 
 
-def environment_of(release, folder):
-    """Unpack a release into `folder`, and return the variables with which a process runs it."""
-    command = ["git", "archive", "--format=zip", COMMITS[release], "src"]
-    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks the commit {COMMITS[release]}")
+def unpack(commit, folder):
+    """Unpack a commit's ``src`` into `folder`. Return False if this checkout lacks the commit, or Git is missing."""
+    command = ["git", "archive", "--format=zip", commit, "src"]
+    try:
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
+    except (FileNotFoundError, subprocess.CalledProcessError):
+        return False
     with zipfile.ZipFile(io.BytesIO(archive.stdout)) as files:
         files.extractall(folder)
+    return True
+
+
+def environment_of(release, folder):
+    """Unpack a release into `folder`, and return the variables with which a process runs it."""
+    if not unpack(COMMITS[release], folder):
+        pytest.skip(f"this checkout lacks the commit {COMMITS[release]}")
     # If Python may not write bytecode, every process would compile the release again.
     compileall.compile_dir(folder, quiet=1)
     return {"PYTHONPATH": str(folder / "src")}

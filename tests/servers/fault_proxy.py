@@ -4,6 +4,7 @@ import asyncio
 import socket
 import struct
 import threading
+from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Final, NamedTuple, TypeVar
@@ -31,18 +32,18 @@ class Fault(NamedTuple):
 class FaultProxy:
     """A proxy for a port of 127.0.0.1, in a thread of its own; connections pass in both directions."""
 
-    def __init__(self, target: Callable[[], int]) -> None:
-        """`target` says the port behind, at each new connection."""
+    def __init__(self, target: Callable[[], int], loop: asyncio.AbstractEventLoop | None = None) -> None:
+        """`target` says the port behind, at each new connection. The proxy runs and closes `loop`, or a new one."""
         self._target = target
         self._fault = Fault()
         self._pairs: set[_Pair] = set()
         self._serving: set[asyncio.Task[None]] = set()
-        self._loop = asyncio.new_event_loop()
+        self._loop = loop or asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="fault-proxy", daemon=True)
         self._server: asyncio.Server | None = None
         self.port = 0
         self.accepted = 0
-        self.round_trips = 0
+        self.round_trips_by_first_message: Counter[bytes] = Counter()
         self.swallowed_bytes = 0
 
     def start(self) -> None:
@@ -78,6 +79,11 @@ class FaultProxy:
         """What is wrong now."""
         return self._fault
 
+    @property
+    def round_trips(self) -> int:
+        """The round trips so far, on all connections."""
+        return self.round_trips_by_first_message.total()
+
     def _call(self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(30.0)
 
@@ -85,6 +91,8 @@ class FaultProxy:
         listening = socket.create_server(("127.0.0.1", 0))
         # A sender that is faster than this rate must block, as on a slow link.
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _CHUNK)
+        # Otherwise the second part of an answer may wait 40 ms for the acknowledgement of the first.
+        listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.port = listening.getsockname()[1]
         self._server = await asyncio.start_server(self._accept, sock=listening, limit=_CHUNK)
 
@@ -142,6 +150,7 @@ class _Pair:
         self._writers = [writer]
         self._dead = False
         self._is_answered = True
+        self._first_message = b""
 
     async def serve(self, port: int) -> None:
         """Pass bytes on until one side ends; a connection in a black hole stays there until its client gives up."""
@@ -181,9 +190,10 @@ class _Pair:
         self._proxy.swallowed_bytes += size if self._dead else 0
         return self._dead
 
-    def _count_round_trip(self, *, is_answer: bool) -> None:
+    def _count_round_trip(self, data: bytes, *, is_answer: bool) -> None:
+        self._first_message = self._first_message or data
         if self._is_answered and not is_answer:
-            self._proxy.round_trips += 1
+            self._proxy.round_trips_by_first_message[self._first_message] += 1
         self._is_answered = is_answer
 
     async def _pass(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -208,6 +218,6 @@ class _Pair:
             if self._proxy.fault.bytes_per_s:
                 await asyncio.sleep(len(data) / self._proxy.fault.bytes_per_s)
             if not self._lost(len(data)):
-                self._count_round_trip(is_answer=writer is self._writers[0])
+                self._count_round_trip(data, is_answer=writer is self._writers[0])
                 writer.write(data)
                 await writer.drain()
