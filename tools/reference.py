@@ -240,7 +240,10 @@ def _options(command: Any) -> list[Any]:
 
 
 def _option_row(option: Any) -> str:
-    return f"| `{' '.join([', '.join(option.opts), option.metavar or '']).strip()}` | {_option_text(option)} |"
+    usage = f"{', '.join(option.opts)} {option.metavar or ''}".strip()
+    # Inside a code span, a bare pipe ends the cell on a Git host, and an escaped one keeps its backslash on the site.
+    cell = r"\|".join(f"`{part}`" for part in usage.split("|"))
+    return f"| {cell} | {_option_text(option)} |"
 
 
 def _table(rows: list[str]) -> str:

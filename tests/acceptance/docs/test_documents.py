@@ -1,6 +1,7 @@
 """What the documents say is what happens."""
 
 import ast
+import re
 from pathlib import Path
 
 import pytest
@@ -95,6 +96,12 @@ def test_links_lead_somewhere(document: Path) -> None:
         assert target.exists(), f"{name(document)} links to {link}"
         assert target.is_relative_to(ROOT), f"{name(document)} links out of the project: {link}"
         assert not anchor or anchor in anchors(target), f"{name(document)} links to {link}, a heading that is not there"
+
+
+def test_no_pipe_in_a_code_span_ends_a_cell_on_a_git_host() -> None:
+    lines = (line for document in documents() for line in document.read_text(encoding="utf-8").splitlines())
+    spans = (span for line in lines if line.startswith("|") for span in re.findall(r"`[^`]+`", line))
+    assert [span for span in spans if "|" in span.replace(r"\|", "")] == []
 
 
 def typed_lines(block: Block) -> list[str]:
