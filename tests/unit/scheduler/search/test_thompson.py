@@ -1,5 +1,6 @@
 """The sampler thompson with its memory, driven as the goal loop drives them."""
 
+from itertools import accumulate, pairwise
 from random import Random
 from statistics import fmean
 
@@ -211,3 +212,13 @@ def test_the_fastest_setting_does_not_take_over_before_the_first_click():
 def test_an_option_that_would_have_no_effect_is_refused(option):
     with pytest.raises(errors.InvalidInput, match=f"{option}.*cannot be combined with the sampler thompson"):
         GoalQueue().add("Go", metric="result", target=1, sampler="thompson", **{option: 5})
+
+
+@pytest.mark.parametrize("step", [0.1, 0.7, 19.99])
+def test_the_rounding_of_a_growing_total_is_no_change(step):
+    totals = accumulate([step] * 500, initial=0.0)
+    memory = memory_of(GoalOptions(metric="site.score", sampler="thompson"))
+    for number, (before, value) in enumerate(pairwise(totals), start=1):
+        memory.add([Cycle(number=number, before=before, value=value)])
+    (estimate,) = memory.estimate(0.0)
+    assert len(estimate.trials) == 500

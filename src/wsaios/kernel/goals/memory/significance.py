@@ -10,6 +10,8 @@ from wsaios.kernel.goals.memory.series import Series, Sums
 
 _MIN_WINDOW: Final = 16
 _CHANGE_ERRORS: Final = 4.5
+_ROUNDING: Final = 1e-9
+"""A spread below this share of the mean is rounding error, as between the equal steps of a growing total."""
 _TARGET_ERRORS: Final = 3.0
 _MIN_TARGET_SCORES: Final = 20
 _ASSUMED_BAD_SCORES: Final = 5
@@ -33,9 +35,9 @@ def find_change(series: Series, start: int, provisional: int = 0) -> Change | No
     whole = series.since(start).minus(skipped)
     size = whole.size
     variance = whole.variance
-    if size < 2 * _MIN_WINDOW or not variance:
-        return None
     mean = whole.mean
+    if size < 2 * _MIN_WINDOW or math.sqrt(variance) <= _ROUNDING * abs(mean):
+        return None
     tail = whole.tail
 
     def errors(later: int, tail: float = 0.0) -> float:
