@@ -1,6 +1,9 @@
 -- One statement for each family (field) of a Commit. Rows are passed as one array per column, so that no statement runs
 -- more than once. Arrays cast from text are built by `_array` in postgres/rows.py; they appear only in `unnest`, where
 -- they are parsed once. Cast every parameter: postgres/one_statement.py takes the types of its functions from the casts.
+--
+-- Some joins say `key = ANY (ARRAY[given.key])`, which the server can only answer by looking up each key. With a plain
+-- `=`, a table that was empty at its last vacuum is read whole for each commit, however much it has grown since.
 
 -- name: commit_begin
 -- Begin a write transaction. Two owners can conflict only on the owner row, which the next statement locks.
@@ -71,7 +74,7 @@ SELECT * FROM unnest(
 -- Add to the task counts of shards. Each id may appear only once; an unknown shard changes no row.
 -- Parameters: ids, tasks
 UPDATE shard SET tasks = shard.tasks + given.tasks FROM unnest(:ids::bigint[], :tasks::bigint[]) AS given (id, tasks)
-WHERE shard.id = given.id;
+WHERE shard.id = ANY (ARRAY[given.id]);
 
 -- name: payloads_add
 -- Insert the arguments of new tasks.
@@ -83,7 +86,7 @@ INSERT INTO payload (id, codec, data) SELECT * FROM unnest(:ids::text::bigint[],
 -- Parameters: ids, stored_fences, old_shards, shards
 UPDATE live SET shard = given.shard
 FROM unnest(:ids::bigint[], :stored_fences::bigint[], :old_shards::bigint[], :shards::bigint[]) AS given (id, stored_fence, was, shard)
-WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.was;
+WHERE live.id = ANY (ARRAY[given.id]) AND live.fence = given.stored_fence AND live.shard = given.was;
 
 -- name: payloads_change
 -- Replace the arguments of live tasks. Raw data (codec 2) is appended to a raw payload.
@@ -102,7 +105,7 @@ FROM unnest(
     :ids::text::bigint[], :shards::text::bigint[], :states::text::smallint[], :fences::text::bigint[], :keys::text::bigint[],
     :due_us::text::bigint[], :expires_us::text::bigint[], :bodies::text::json[], :stored_fences::text::bigint[]
 ) AS given (id, shard, state, fence, key, due_us, expires_us, body, stored_fence)
-WHERE live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.shard;
+WHERE live.id = ANY (ARRAY[given.id]) AND live.fence = given.stored_fence AND live.shard = given.shard;
 
 -- name: history_add
 -- Insert the older entries of long task histories.
@@ -131,7 +134,7 @@ FROM unnest(
     :shards::text::bigint[], :ended_us::text::bigint[], :keys::text::bigint[], :expires_us::text::bigint[],
     :codecs::text::smallint[], :failures::text::json[], :bodies::text::json[], :results::bytea[]
 ) AS given (id, stored_fence, fence, state, shard, ended_us, key, expires_us, codec, failure, body, result)
-JOIN live ON live.id = given.id AND live.fence = given.stored_fence AND live.shard = given.shard;
+JOIN live ON live.id = ANY (ARRAY[given.id]) AND live.fence = given.stored_fence AND live.shard = given.shard;
 
 -- name: tasks_remove
 -- Delete the live rows of finished tasks.
@@ -243,7 +246,7 @@ ON CONFLICT (id) DO UPDATE SET
 -- Delete the rows of steps that will run again.
 -- Parameters: runs, numbers, items
 DELETE FROM step USING unnest(:runs::bigint[], :numbers::integer[], :items::integer[]) AS given (run, number, item)
-WHERE step.run = given.run AND step.number = given.number AND step.item = given.item;
+WHERE step.run = ANY (ARRAY[given.run]) AND step.number = given.number AND step.item = given.item;
 
 -- name: steps_put
 -- Insert or update steps. Each key may appear only once.
@@ -306,5 +309,5 @@ ON CONFLICT (batch, task, handler) DO UPDATE SET digest = excluded.digest, occur
 UPDATE answer_entry SET job = given.job, completion = given.completion, data = given.data
 FROM unnest(:batches::bigint[], :tasks::bigint[], :handlers::text[], :jobs::text[], :completions::text[], :contents::bytea[])
     AS given (batch, task, handler, job, completion, data)
-WHERE answer_entry.batch = given.batch AND answer_entry.task = given.task AND answer_entry.handler = given.handler
+WHERE answer_entry.batch = ANY (ARRAY[given.batch]) AND answer_entry.task = given.task AND answer_entry.handler = given.handler
     AND answer_entry.completion IS NULL;
