@@ -263,11 +263,32 @@ def test_commits_work_with_a_setting_in_the_url(url, admin, setting):
     assert row_counts(admin) == {1}
 
 
-def test_a_statement_timeout_in_the_url_starts_again_for_each_write(url, admin):
-    with closing(PostgresLedger(f"{url}&options=-c%20statement_timeout%3D60s")) as ledger:
+@pytest.mark.parametrize("timeout, is_split", [("999ms", True), ("30s", False), ("2min", False), ("1d", False)])
+def test_only_a_short_statement_timeout_in_the_url_splits_commits(url, admin, timeout, is_split):
+    with closing(PostgresLedger(f"{url}&options=-c%20statement_timeout%3D{timeout}")) as ledger:
         owner = LedgerOwner(ledger)
         for table in ("live", "record"):
             admin.execute(f"ALTER TABLE {table} ADD began timestamptz DEFAULT statement_timestamp()")
         owner.write(shards=[shard(1)])
         start(owner, 1)
-    assert admin.execute("SELECT live.began < record.began FROM live, record").fetchall() == [(True,)]
+    assert admin.execute("SELECT live.began < record.began FROM live, record").fetchall() == [(is_split,)]
+
+
+@pytest.mark.slow
+def test_a_commit_may_exceed_the_statement_timeout_if_none_of_its_writes_does(url, admin):
+    with closing(PostgresLedger(f"{url}&options=-c%20statement_timeout%3D2s")) as ledger:
+        owner = LedgerOwner(ledger)
+        owner.write(shards=[shard(1)])
+        for table in ("live", "payload", "record"):
+            admin.execute(f"ALTER TABLE {table} ADD delay text DEFAULT pg_sleep(0.7)::text")
+        start(owner, 1)
+        assert ledger.check() == []
+    assert row_counts(admin) == {1}
+
+
+def test_a_commit_that_an_operator_cancels_is_not_sent_again(owner, admin):
+    with blocked_commit(owner, admin) as commit:
+        admin.execute("SELECT pg_cancel_backend(%s)", blocked_pids(admin))
+        assert isinstance(commit.exception(LIMIT_S), LedgerUnavailable)
+    owner.reopen()
+    assert_recovered(owner, admin, [1])

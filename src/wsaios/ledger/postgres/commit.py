@@ -4,9 +4,13 @@ An ordinary commit is one statement, so the server may complete it after this pr
 because the same session holds the owner lock: nobody can open or reopen the ledger until the statement has ended.
 """
 
+import math
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
+
+from asyncpg.exceptions import QueryCanceledError
 
 from wsaios.kernel.errors import Fenced
 from wsaios.kernel.ports.failpoints import Failpoint
@@ -17,6 +21,8 @@ from wsaios.ledger.postgres.rows import PURGE_CHOOSE, growth
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCommit, Write, check_row_count
 
 _OWNER_ADVANCE: Final = "owner_advance"
+_MIN_TIMEOUT_S: Final = 1.0
+"""Under a shorter `statement_timeout`, writes are sent separately, because together they would often exceed it."""
 
 
 async def check_epoch(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:
@@ -66,11 +72,14 @@ class CommitWriter:
         self._failpoint = failpoint
         self._lease_us = lease_us
         self._has_functions = False
+        self._timeout_s = math.inf
         self.checkpoints = True
 
     async def start(self) -> None:
         """Prepare the session for commits of one statement, and find out whether the ledger has checkpoints."""
-        self._has_functions = await one_statement.create_functions(self._session)
+        self._timeout_s = await self._session.value("statement_timeout_s") or math.inf
+        if self._timeout_s >= _MIN_TIMEOUT_S:
+            self._has_functions = await one_statement.create_functions(self._session)
         self.checkpoints = await self._session.value("checkpoints_any")
 
     async def write(self, batch: PreparedCommit) -> int:
@@ -99,8 +108,16 @@ class CommitWriter:
         return one_statement.fits(write for _, writes in batch.families for write in writes)
 
     async def _send_together(self, batch: PreparedCommit) -> None:
-        if mismatch := await one_statement.send(self._session, list(self._writes(batch))):
-            _check(self._ledger, mismatch.write, mismatch.changed_rows)
+        began_s = time.monotonic()
+        try:
+            if mismatch := await one_statement.send(self._session, list(self._writes(batch))):
+                _check(self._ledger, mismatch.write, mismatch.changed_rows)
+        except QueryCanceledError:
+            # An operator's cancellation has the same code as a timeout. The margin allows for the server's clock.
+            if time.monotonic() - began_s < self._timeout_s * 0.9:
+                raise
+            # The server has rolled back. Its timeout may still be long enough for each write alone.
+            await self._send_separately(batch)
 
     async def _send_separately(self, batch: PreparedCommit) -> int:
         purged = 0

@@ -34,9 +34,6 @@ class Mismatch(NamedTuple):
 
 async def create_functions(session: Session) -> bool:
     """Create the functions that `send` needs, and return whether this session can use it."""
-    # A timeout that is long enough for each write may be too short for all of them together.
-    if await session.value("statement_timeout_set"):
-        return False
     try:
         await session.script(_function_definitions())
     except LOST:

@@ -1,8 +1,8 @@
 -- The SQL with which one_statement.py sends a commit in one round trip. SQLite needs no equivalent.
 
--- name: statement_timeout_set
--- Check whether this session limits the time of each statement.
-SELECT current_setting('statement_timeout') <> '0';
+-- name: statement_timeout_s
+-- Select this session's time limit for each statement in seconds, or 0 if it has none.
+SELECT extract(epoch FROM current_setting('statement_timeout')::interval)::float8;
 
 -- name: function_template
 -- Wrap a statement of commit.sql in a temporary function; Python fills in the braces. The function fails unless the
