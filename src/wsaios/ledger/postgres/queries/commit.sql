@@ -208,7 +208,7 @@ ON CONFLICT (component, digest) DO UPDATE SET value = excluded.value, version = 
 -- Delete the facts whose value was set to NULL. Their log is kept.
 -- Parameters: components, keys
 DELETE FROM fact USING unnest(:components::bytea[], :keys::bytea[]) AS given (component, key)
-WHERE fact.component = given.component AND fact.digest = sha256(given.key) AND fact.value IS NULL;
+WHERE fact.component = ANY (ARRAY[given.component]) AND fact.digest = sha256(given.key) AND fact.value IS NULL;
 
 -- name: records_put
 -- Insert or replace records.
@@ -220,7 +220,8 @@ ON CONFLICT (collection, key) DO UPDATE SET expires_us = excluded.expires_us, va
 -- name: records_remove
 -- Delete records.
 -- Parameters: collections, keys
-DELETE FROM record WHERE (collection, key) IN (SELECT * FROM unnest(:collections::bytea[], :keys::bytea[]));
+DELETE FROM record USING unnest(:collections::bytea[], :keys::bytea[]) AS given (collection, key)
+WHERE record.collection = ANY (ARRAY[given.collection]) AND record.key = given.key;
 
 -- name: definitions_add
 -- Insert workflow definitions. The version is a hash of the content, so an existing row is identical.
