@@ -45,7 +45,7 @@ def test_a_long_migration_survives_timeouts_and_another_successor_of_a_dead_owne
         assert opened.result().epoch == 2
 
 
-def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes(postgres, monkeypatch):
+def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes_and_warns(postgres, monkeypatch, caplog):
     url = postgres.fresh()
     schema = address_of(url).schema
     role = f"{schema}_writer"
@@ -59,7 +59,10 @@ def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes(postgr
         admin.execute(f"SET search_path = {schema}; CREATE ROLE {role} LOGIN")
         for objects in ("SCHEMA", "ALL TABLES IN SCHEMA", "ALL SEQUENCES IN SCHEMA"):
             admin.execute(f"GRANT ALL ON {objects} {schema} TO {role}")
+        caplog.clear()
         owner = LedgerOwner(ledger)
+        (warning,) = caplog.messages
+        assert f"0020_tasks_by_shard.sql as the tables' owner, with search_path set to {schema}" in warning
         owner.write(shards=[shard(1)])
         owner.end(outcome(owner.add(task(1))[0]))
         totals = ledger.reads().tenant_totals("default", False)
@@ -67,3 +70,6 @@ def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes(postgr
         admin.execute(migrations("postgres")[19])
         assert admin.execute("SELECT to_regclass('outcome_by_shard') IS NOT NULL").fetchone() == (True,)
         assert ledger.reads().tenant_totals("default", False) == totals
+        ledger.close()
+        LedgerOwner(ledger)
+        assert caplog.messages == [warning]

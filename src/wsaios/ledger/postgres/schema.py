@@ -1,7 +1,9 @@
 """Create, migrate and validate the schema of a PostgreSQL ledger."""
 
 import asyncio
+import logging
 import time
+from importlib.resources import files
 from typing import Final
 
 import asyncpg
@@ -94,6 +96,18 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
     except BaseException:
         await rollback(session)
         raise
+
+
+async def warn_of_missing_indexes(session: Session, ledger: str, schema: str) -> None:
+    """Log a warning if the role that migrated the ledger was not allowed to create the indexes by shard."""
+    if await session.value("shard_indexes_missing"):
+        logging.getLogger("wsaios").warning(
+            "ledger %s lacks the indexes by tenant and handler, so lists and quotas read all tasks; stop the "
+            "scheduler, and run %s as the tables' owner, with search_path set to %s",
+            ledger,
+            files("wsaios.ledger.postgres") / "migrations" / "0020_tasks_by_shard.sql",
+            schema,
+        )
 
 
 async def require(session: Session, ledger: str, schema: str) -> None:

@@ -108,6 +108,10 @@ SELECT coalesce(max(version), 0) FROM migration;
 -- Parameters: version
 INSERT INTO migration (version) VALUES (:version::integer);
 
+-- name: shard_indexes_missing
+-- Select whether the ledger lacks the indexes of migration 20, which creates all of them or none.
+SELECT to_regclass('outcome_by_shard') IS NULL;
+
 -- name: schema_renamed
 -- Build the SQL that points the ledger's functions at this schema again, or NULL if none needs it. Functions keep the
 -- schema name that they were created with, even after the schema is renamed.
