@@ -2,7 +2,7 @@
 
 import asyncio
 from contextlib import asynccontextmanager
-from threading import Event
+from threading import Event, Semaphore
 
 import httpx
 import pytest
@@ -15,6 +15,7 @@ from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Scheduler
 from wsaios.config.models import model_config
 from wsaios.engines.provider.classify import cause_of
+from wsaios.inference.endpoints.state import FAILURES_TO_OPEN
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.admin.health import examine
@@ -27,17 +28,28 @@ def endpoints(*servers, **settings):
     return [{"base_url": server.url, **settings} for server in servers]
 
 
-def hold_rows(server, reply=None):
+def hold_rows(server):
     """Make a server keep its rows until the returned event is set."""
     released = Event()
 
     def script(request):
         if "row" in str(request.body):
             released.wait(60)
-        return reply
 
     server.script = script
     return released
+
+
+def drop_calls(server):
+    """Make a server keep its calls, and drop one for each release of the returned semaphore."""
+    drops = Semaphore(0)
+
+    def script(_request):
+        drops.acquire(timeout=60)
+        return Reply(0)
+
+    server.script = script
+    return drops
 
 
 @pytest.fixture
@@ -91,12 +103,17 @@ async def test_a_conversation_stays_on_its_server_on_every_route(gateway, servic
 
 
 async def test_the_rows_of_a_dead_server_wait_for_slots_and_use_no_attempt(gateway, service, spare):
-    dies = hold_rows(service, Reply(0))
+    drops = drop_calls(service)
     finishes = hold_rows(spare)
     async with gateway(endpoints=endpoints(service, spare, running=4), online_reserved=2) as (scheduler, http):
         tasks = await submit_rows(scheduler, 10)
         await until_load(http, [3, 3], slots=8, busy=6, waiting=4)
-        dies.set()
+        # A row that is dispatched just before the circuit opens keeps its slot, and runs on the other server.
+        # So let the row that follows each early failure arrive before the next failure.
+        for failures in range(1, FAILURES_TO_OPEN):
+            drops.release()
+            await eventually(lambda sent=3 + failures: len(service.requests) == sent)
+        drops.release(10)
         await until_load(http, [0, 3], slots=4, busy=3, waiting=7)
         finishes.set()
         assert [await task.result() for task in tasks] == [f"ROW {row}" for row in range(10)]
