@@ -44,7 +44,7 @@ def test_the_approval_page_shows_the_amount_and_ignores_a_double_click():
 
     with run_app(tasks["scheduler"]) as client:
         refund = client.enqueue(tasks["refund"], "A7")
-        review_id = review_of(refund, {"amount": 40})
+        review_id = review_of(refund, {"order": "A7", "amount": 40})
         until(lambda: refund.status().state == "pending")
         assert [task.id for task in client.tasks(["running", "pending"], handler="refund")] == [refund.id]
         assert page["decide"](client, refund.id, review_id, True)
