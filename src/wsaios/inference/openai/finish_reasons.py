@@ -6,6 +6,7 @@ counts. Some servers end whole answers that way too, so the verdict depends on w
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -24,6 +25,9 @@ _ONLINE_REQUEST: Final = 0
 """The key of all the gateway's requests. Its clients may never repeat one, so the next stream counts as a repeat."""
 _REMEMBERED_REQUESTS: Final = 10_000
 _MISSES_OF_A_CHANGED_SERVER: Final = 20
+
+is_last_attempt: Final = ContextVar("wsaios_is_last_attempt", default=False)
+"""Whether the task of the request that is being sent has no further attempt. The model's handler sets it."""
 
 
 def route_of(server: Server, path: str) -> Route:
@@ -129,10 +133,11 @@ class FinishHabits:
         _note_miss(habit, ending)
         if route not in self._send_reasons:
             return
+        # A stream that can't be repeated to find out needs the evidence of a stream of the same kind.
+        can_be_repeated = not (current_caller.get().online or is_last_attempt.get())
         if habit.omits_reasons:
             self._report_omission(server)
-        # The gateway can't repeat a stream to find out, so it needs the evidence of a stream of the same kind.
-        elif habit.has_sent_reason or not current_caller.get().online:
+        elif habit.has_sent_reason or can_be_repeated:
             message = f"the stream from {server.label} ended before the answer was complete: it has no finish reason"
             raise ConnectionDropped(message)
 

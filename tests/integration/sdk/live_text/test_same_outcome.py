@@ -158,6 +158,17 @@ async def test_a_server_with_finish_reasons_only_in_whole_responses_costs_one_re
     assert server.streamed == [False, True, True, True, True]
 
 
+@pytest.mark.parametrize("earlier, state", [("unstreamed", "succeeded"), ("streamed", "failed")])
+async def test_a_last_attempt_is_rejected_only_after_a_stream_with_a_finish_reason(scheduler, server, earlier, state):
+    await ask(scheduler, stream=earlier == "streamed")
+    server.stream_usage = None
+    server.stream_reasons = repeat(None)
+    task = await scheduler.submit("model/other", {"prompt": "Where?", "params": {"stream": True}}, max_attempts=1)
+    with suppress(errors.TaskFailed):
+        await task.result()
+    assert (await task.status()).state == state
+
+
 async def test_a_request_whose_stream_is_cut_twice_is_sent_unstreamed(scheduler, server):
     await ask(scheduler)
     server.deltas = DELTAS[:1]
