@@ -22,6 +22,7 @@ COMMITS = {
     "0.11.0": "75eafcd3",
     "0.12.0": "858f2bfe",
     "0.13.0": "fba917f1",
+    "0.14.0": "33b92843",
 }
 PREVIOUS = list(COMMITS)[-1]
 
