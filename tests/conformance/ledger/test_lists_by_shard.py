@@ -9,11 +9,12 @@ from wsaios.kernel.ports.filters import ID_MAX, TaskFilter
 from wsaios.ledger.statements import migrations
 
 TASKS = 200
+HANDLERS = ["x", "y", "model/m", "model", "model0", "Model/m"]
 
 
 def _fill(owner, random):
     """Store tasks in all states, and return the shard and the state of each. A task ends at the time of its id."""
-    shards = [shard(number, tenant=random.choice("ab"), handler=random.choice("xy")) for number in range(2, 30)]
+    shards = [shard(number, tenant=random.choice("ab"), handler=random.choice(HANDLERS)) for number in range(2, 30)]
     tasks = {number: (random.choice(shards), random.randint(1, 10)) for number in range(1, TASKS)}
     owner.write(shards=shards)
     rows = owner.add(*(task(number, min(state, 5), shard=home.id) for number, (home, state) in tasks.items()))
@@ -23,10 +24,12 @@ def _fill(owner, random):
 
 def _check_lists(reads, tasks, random, count):
     for _ in range(count):
-        tenant, handler = random.choice([("a", ""), ("", "x"), ("b", "y"), ("b", ""), ("a", "absent")])
+        tenant, handler = random.choice(
+            [("a", ""), ("", "x"), ("b", "y"), ("b", ""), ("a", "absent"), ("", ""), ("", "model/m")]
+        )
         states = tuple(random.sample(range(1, 11), random.choice([0, 0, 1, 3])))
         period = random.choice([(0, ID_MAX), (0, ID_MAX), (50, 150)])
-        where = TaskFilter(states, tenant, 0, handler, random.random() < 0.5, *period)
+        where = TaskFilter(states, tenant, 0, handler, random.random() < 0.5, *period, random.random() < 0.5)
         cursor = random.randrange(1, TASKS)
         limit = random.choice([1, 3, 50])
         budget = random.choice([1, 60, 10_000, 10_000])
@@ -55,6 +58,15 @@ def test_a_backlog_that_exceeds_the_budget_is_listed_in_order(owner, newest_firs
     where = TaskFilter(tenant="default", newest_first=newest_first)
     views, _ = owner.ledger.reads().task_scan(where, ID_MAX if newest_first else 0, 2, 8, 32)
     assert [view.row.id for view in views] == ([99, 98] if newest_first else [1, 2])
+
+
+@pytest.mark.parametrize("budget", [0, 10_000])
+def test_model_calls_can_be_left_out(owner, budget):
+    shards = [shard(number, handler=handler) for number, handler in enumerate(HANDLERS, 2)]
+    owner.write(shards=shards)
+    owner.add(*(task(home.id, state=3, shard=home.id) for home in shards))
+    views, _ = owner.ledger.reads().task_scan(TaskFilter(model_calls=False), 0, 10, 40, budget)
+    assert [view.shard.handler for view in views] == ["x", "y", "model", "model0", "Model/m"]
 
 
 def test_a_ledger_gives_the_same_lists_and_totals_before_it_has_the_indexes(lasting, monkeypatch):

@@ -6,7 +6,7 @@ from typing import Final, Literal
 import msgspec
 
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch, Shard
+from wsaios.kernel.task import MODEL, Batch, Shard
 
 ID_MAX: Final = (1 << 63) - 1
 OutcomeIndex = Literal["none", "unsuccessful", "id", "end"]
@@ -25,6 +25,12 @@ class TaskFilter(msgspec.Struct, frozen=True):
     newest_first: bool = False
     ended_from_us: int = 0
     ended_before_us: int = ID_MAX
+    model_calls: bool = True
+
+    @property
+    def narrows_shards(self) -> bool:
+        """Whether the matching tasks may be found sooner through their shards than by a scan."""
+        return bool(self.tenant or self.handler or not self.model_calls)
 
     @property
     def selects_live(self) -> bool:
@@ -63,6 +69,7 @@ class TaskFilter(msgspec.Struct, frozen=True):
             and self.tenant in {"", shard.tenant}
             and self.batch in {0, shard.batch}
             and self.handler in {"", shard.handler}
+            and (self.model_calls or not shard.handler.startswith(MODEL))
         )
 
     def bounds(self, cursor: int, edge: int | None) -> tuple[int, int]:

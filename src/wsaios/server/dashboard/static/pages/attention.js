@@ -5,6 +5,7 @@ import { t } from "../lib/language.js";
 import { errorText, serverText } from "../lib/messages.js";
 import { card } from "../lib/widgets.js";
 import { CLEAN_UPS_PAGE } from "./clean_ups.js";
+import { tasksInState } from "./tasks.js";
 import { workLink } from "./task_details.js";
 
 const WORK_ID = /\b((?:task|batch|run)_[0-9a-z]+)\b/;
@@ -15,7 +16,7 @@ const marked = (words, pattern, show) =>
 
 function pageOf({ kind, subject }) {
   if (kind.startsWith("trigger_")) return `#/schedules?${new URLSearchParams({ name: subject })}`;
-  return { clean_up: CLEAN_UPS_PAGE, paused_tasks: "#/tasks?state=paused", paused_runs: "#/runs?state=paused" }[kind];
+  return { clean_up: CLEAN_UPS_PAGE, paused_tasks: tasksInState("paused"), paused_runs: "#/runs?state=paused" }[kind];
 }
 
 function entry(item) {

@@ -7,9 +7,11 @@ import { duration, number, sum } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
 import { points, sampleReader, span, unsuccessful } from "../lib/samples.js";
+import { cost, money } from "../lib/usage.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
 import { attentionList, unavailableList } from "./attention.js";
 import { batchColumns, newBatchButton, noBatches } from "./batches.js";
+import { tasksInState } from "./tasks.js";
 
 function charts(samples, succeeded) {
   const axis = { span: span(samples), otherwise: t("Measuring…") };
@@ -49,14 +51,31 @@ function charts(samples, succeeded) {
   );
 }
 
+/** Return the tiles for the cost of the current day and month. Both begin in UTC, as those of quotas do. */
+async function spending() {
+  const today = new Date().toISOString().slice(0, 10);
+  const periods = [
+    [t("Spent today (UTC)"), today],
+    [t("Spent this month"), `${today.slice(0, 8)}01`],
+  ];
+  const tile = async ([label, since]) => {
+    const [usage] = await items("/usage", { since });
+    if (!usage.calls) return [label, money(0), "#/usage"];
+    const isPartial = usage.unpriced > 0 && usage.unpriced < usage.calls;
+    return [label, isPartial ? `≥ ${cost(usage)}` : cost(usage), "#/usage"];
+  };
+  return Promise.all(periods.map(tile));
+}
+
 export function overviewPage({ root, signal }) {
   const readSamples = sampleReader();
   return poll(signal, async () => {
-    const [overview, samples, batches, attention] = await Promise.all([
+    const [overview, samples, batches, attention, spent] = await Promise.all([
       get("/overview", { size: "false" }),
       readSamples(),
       items("/batches", { limit: 5 }),
       items("/attention").then(attentionList, unavailableList),
+      spending(),
     ]);
     const { running = 0, ...waiting } = overview.live;
     update(
@@ -65,11 +84,12 @@ export function overviewPage({ root, signal }) {
       h("div", {}, !overview.owned && h("p", { class: "warning" }, t("No scheduler is running."))),
       attention,
       tiles(
-        [t("Running"), number(running), "#/tasks?state=running"],
-        [t("Waiting"), number(sum(Object.values(waiting))), "#/tasks?state=pending,ready,retrying,paused"],
-        [t("Succeeded"), number(overview.ended.succeeded ?? 0), "#/tasks?state=succeeded"],
-        [t("Failed"), number(unsuccessful(overview.ended)), "#/tasks?state=failed,lost,expired"],
+        [t("Running"), number(running), tasksInState("running")],
+        [t("Waiting"), number(sum(Object.values(waiting))), tasksInState("pending,ready,retrying,paused")],
+        [t("Succeeded"), number(overview.ended.succeeded ?? 0), tasksInState("succeeded")],
+        [t("Failed"), number(unsuccessful(overview.ended)), tasksInState("failed,lost,expired")],
         [t("Unfinished runs"), number(sum(Object.values(overview.runs))), "#/runs"],
+        ...spent,
       ),
       charts(samples, overview.ended.succeeded),
       card(t("Latest batches"), table(batches, batchColumns(), noBatches())),

@@ -90,10 +90,10 @@ async function replayAll(ids, signal) {
   closeButton.focus();
 }
 
-/** Return the button for a list with these filters, if it has any and they can select failed tasks. */
+/** Return the button for a list with these filters, if they can select failed tasks. */
 export function replayButton(filters, signal) {
   const state = FAILED_STATES.filter((name) => !filters.state || filters.state.includes(name));
-  if (!hasRole("operator") || !state.length || !Object.values(filters).some(Boolean)) return null;
+  if (!hasRole("operator") || !state.length) return null;
   const onclick = busy(async () => {
     const { ids, hasMore } = await matchingTasks({ ...filters, state });
     if (signal.aborted) return;

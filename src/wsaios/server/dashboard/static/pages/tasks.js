@@ -5,7 +5,7 @@ import { h, update } from "../lib/dom.js";
 import { duration, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
 import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
-import { filterValues, pagedList } from "../lib/lists.js";
+import { CHECKBOX, filterValues, pagedList } from "../lib/lists.js";
 import { follow } from "../lib/live.js";
 import { failureText, serverText, waitText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
@@ -41,7 +41,11 @@ const STATES = [
   "expired",
   "lost",
 ];
+const SEARCHES = ["name", "handler", "batch", "argument"];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
+
+/** Return the address of all tasks in these states, as the overview counts them. */
+export const tasksInState = (states) => `#/tasks?state=${states}&model_calls=true`;
 
 function briefDetails({ failure, note, reason, cleans_up }) {
   if (cleans_up && !failure) return [t("Cleans up"), " ", workLink(cleans_up)];
@@ -69,9 +73,15 @@ export function taskList(page) {
   ];
   // A viewer who follows a link to a search sees the server's refusal, rather than an unfiltered list.
   if (hasRole("submitter") || page.query.get("argument")) filters.push(["argument", t("Argument: name=value")]);
+  // Whoever searches for particular tasks wants to find them, even if they are model calls.
+  const isSearch = SEARCHES.some((name) => page.query.get(name));
+  const model_calls = String(isSearch || page.query.get("model_calls") === "true");
+  const selected = filterValues(page.query, filters);
+  const isFiltered = Object.values(selected).some(Boolean);
+  if (!isSearch) filters.push(["model_calls", t("Show model calls"), CHECKBOX]);
   return pagedList(page, {
-    head: heading(t("Tasks"), null, replayButton(filterValues(page.query, filters), page.signal)),
-    path: "/tasks",
+    head: heading(t("Tasks"), null, isFiltered && replayButton({ ...selected, model_calls }, page.signal)),
+    read: (parameters) => get("/tasks", { ...parameters, model_calls }),
     search: "argument",
     filters,
     columns: [
@@ -81,9 +91,10 @@ export function taskList(page) {
       [t("Tenant"), (task) => task.tenant],
       [t("Submitted"), (task) => moment(task.accepted_at)],
       [t("Latency"), latency, "number"],
+      [t("Cost"), (task) => task.usage && cost(task.usage), "number"],
       [t("Details"), briefDetails, "text"],
     ],
-    otherwise: empty(t("No tasks yet"), t("Start a batch, or submit a task through the API.")),
+    otherwise: empty(t("No tasks yet"), t("Model calls are hidden unless you choose “Show model calls”.")),
   });
 }
 
