@@ -601,3 +601,52 @@ async def test_a_clean_up_task_that_raises_outside_a_step_is_retried(scheduler, 
     await task.cancel()
     await clean_up_task_of(scheduler, task)
     assert refunds == ["tried", "tried"]
+
+
+async def in_executor(work):
+    await asyncio.get_running_loop().run_in_executor(None, work)
+
+
+async def cancel_outside_steps(scheduler, awaits, *, in_own_task):
+    """Cancel a coroutine in `awaits`, and let its clean-up fail once. Return the task and the tries of the clean-up."""
+    tries = []
+    began = asyncio.Event()
+
+    async def free():
+        tries.append("free")
+        if len(tries) == 1:
+            raise ConnectionError
+
+    @scheduler.handler(**SHORT_BACKOFF)
+    async def book(context: Context):
+        await context.step("hold", asyncio.sleep, 0)
+        try:
+            began.set()
+            await awaits()
+        finally:
+            clean_up = context.step("free", free)
+            await (asyncio.gather(clean_up) if in_own_task else clean_up)
+
+    task = await scheduler.submit("book")
+    await began.wait()
+    await task.cancel()
+    return task, tries
+
+
+@pytest.mark.parametrize("in_thread", [asyncio.to_thread, in_executor])
+async def test_a_failed_clean_up_is_not_retried_if_that_would_start_a_thread_again(scheduler, in_thread):
+    released = threading.Event()
+    try:
+        task, tries = await cancel_outside_steps(scheduler, lambda: in_thread(released.wait), in_own_task=False)
+        record = await record_of(task)
+    finally:
+        released.set()
+    assert (record.kind, record.clean_up_task, tries) == ("failed", None, ["free"])
+
+
+@pytest.mark.parametrize("in_own_task", [False, True])
+@pytest.mark.parametrize("awaits", [lambda: asyncio.sleep(LIMIT_S), lambda: asyncio.Queue().get()])
+async def test_a_failed_clean_up_is_retried_if_the_coroutine_was_only_waiting(scheduler, awaits, in_own_task):
+    task, tries = await cancel_outside_steps(scheduler, awaits, in_own_task=in_own_task)
+    await clean_up_task_of(scheduler, task)
+    assert tries == ["free", "free"]

@@ -93,7 +93,7 @@ class CleanUpWatch:
 
         It says where the function stopped only if a clean-up task can safely take over from there.
         """
-        if self._began_while_replaying:
+        if self._began_while_replaying or self._stop_point.is_in_own_work():
             return StopReport(clean_up=clean_up)
         return self._stop_point.report_for_replay(clean_up)
 

@@ -1,0 +1,38 @@
+"""Tell from an exception, and from those that led to it, what a cancellation has interrupted."""
+
+import asyncio
+import sys
+from collections.abc import Iterator
+from traceback import walk_tb
+from typing import Final
+
+_WAITING_MODULES: Final = ("asyncio.locks", "asyncio.queues")
+
+
+def is_handling_cancellation() -> bool:
+    """Return whether the calling code runs because of a `CancelledError`, as in an ``except`` or ``finally`` block."""
+    return follows_cancellation(sys.exception())
+
+
+def follows_cancellation(error: BaseException | None) -> bool:
+    """Return whether an exception is a `CancelledError`, or was raised while one was being handled."""
+    return any(isinstance(earlier, asyncio.CancelledError) for earlier in _chain(error))
+
+
+def was_only_waiting(error: BaseException | None) -> bool:
+    """Return whether the cancellation that led to `error` arrived in asyncio's `sleep`, or in a lock, event or queue.
+
+    Any other ``await`` may have started work, such as a thread, which a replay would start again.
+    """
+    cancellations = [earlier for earlier in _chain(error) if isinstance(earlier, asyncio.CancelledError)]
+    if not cancellations or cancellations[-1].__traceback__ is None:
+        return False
+    *_, (frame, _) = walk_tb(cancellations[-1].__traceback__)
+    return frame.f_code is asyncio.sleep.__code__ or frame.f_globals.get("__name__") in _WAITING_MODULES
+
+
+def _chain(error: BaseException | None) -> Iterator[BaseException]:
+    """Yield an exception, and then those that were being handled when it was raised."""
+    while error is not None:
+        yield error
+        error = error.__context__
