@@ -8,7 +8,13 @@ import pytest
 
 from tests.integration.engines.durable import undoing
 from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspended
-from tests.integration.engines.durable.helpers import advance, has_step
+from tests.integration.engines.durable.helpers import (
+    advance,
+    assert_nothing_follows,
+    clean_up_task_of,
+    has_step,
+    record_of,
+)
 from tests.polling import eventually
 from wsaios import Context, GiveUp, LaneSpec, Scheduler
 from wsaios.cli.views import task_fields
@@ -20,19 +26,6 @@ from wsaios.sdk.embedded.scheduler import view_of
 
 SHORT_BACKOFF = {"backoff_initial_s": 0.01}
 SLOW = [pytest.mark.slow, pytest.mark.regression]
-
-
-async def record_of(task):
-    status = await eventually(task.status, lambda status: status.unfinished_clean_up)
-    return status.unfinished_clean_up
-
-
-async def clean_up_task_of(scheduler, task):
-    async def read():
-        return [status for status in await scheduler.tasks(["succeeded"]) if status.cleans_up == task.id]
-
-    [status] = await eventually(read)
-    return status
 
 
 def with_process_lane(tmp_path):
@@ -437,6 +430,13 @@ def fallback(_context, step, work):
         step("ship")
 
 
+def checks_and_fails(context, step, work):
+    work()
+    if context.cancelled:
+        step("stop")
+        int("declined")
+
+
 def no_further_step(_context, _step, work):
     work()
 
@@ -447,21 +447,13 @@ def no_further_step(_context, _step, work):
         (last_step, ["charge"], "not_run"),
         (fallback, ["charge", "ship"], "not_run"),
         (failure_in_finally, ["failing"], "failed"),
+        (checks_and_fails, ["stop"], "failed"),
         (no_further_step, [], "not_run"),
     ],
 )
 async def test_a_regular_function_whose_clean_up_no_replay_can_find_is_recorded(scheduler, body, expected, kind):
     task, effects = await cancel_between_steps(scheduler, body)
     assert (effects, (await record_of(task)).kind) == (expected, kind)
-
-
-async def assert_nothing_follows(scheduler, task):
-    """Check that a cancelled task gets neither a record nor a clean-up task, once its call has ended."""
-    # The next task with the same order key starts only when the scheduler has dealt with the clean-up.
-    scheduler.add_handler("next", lambda: None)
-    await (await scheduler.submit("next", order_key="seat")).result()
-    assert (await task.status()).unfinished_clean_up is None
-    assert not [status for status in await scheduler.tasks() if status.cleans_up]
 
 
 def forward_step_fails(_context, step, work):
@@ -486,6 +478,23 @@ def checks_and_raises(context, _step, work):
         raise LookupError
 
 
+def should_stop(context):
+    return context.cancelled
+
+
+def checks_in_a_helper_and_raises(context, _step, work):
+    work()
+    if should_stop(context):
+        raise LookupError
+
+
+def checks_and_raises_before_finally(context, step, work):
+    try:
+        checks_and_raises(context, step, work)
+    finally:
+        step("release")
+
+
 def converts_without_clean_up(_context, step, work):
     work()
     try:
@@ -501,6 +510,8 @@ def converts_without_clean_up(_context, step, work):
         (forward_step_fails, ["failing", "release"]),
         (own_code_fails, ["release"]),
         (checks_and_raises, []),
+        (checks_in_a_helper_and_raises, []),
+        (checks_and_raises_before_finally, ["release"]),
         (converts_without_clean_up, ["charge"]),
     ],
 )

@@ -14,6 +14,11 @@ def is_handling_cancellation() -> bool:
     return follows_cancellation(sys.exception())
 
 
+def is_closing_generator() -> bool:
+    """Return whether the calling code runs because a generator is being closed. It doesn't see the reason for that."""
+    return any(isinstance(error, GeneratorExit) for error in _chain(sys.exception()))
+
+
 def follows_cancellation(error: BaseException | None) -> bool:
     """Return whether an exception is a `CancelledError`, or was raised while one was being handled."""
     return any(isinstance(earlier, asyncio.CancelledError) for earlier in _chain(error))
@@ -32,7 +37,13 @@ def was_only_waiting(error: BaseException | None) -> bool:
 
 
 def _chain(error: BaseException | None) -> Iterator[BaseException]:
-    """Yield an exception, and then those that were being handled when it was raised."""
-    while error is not None:
-        yield error
-        error = error.__context__
+    """Yield an exception, and then those that were being handled when it or a member of its group was raised."""
+    seen = set()
+    left = [error]
+    while left:
+        current = left.pop()
+        if current is not None and id(current) not in seen:
+            seen.add(id(current))
+            yield current
+            left.append(current.__context__)
+            left += current.exceptions if isinstance(current, BaseExceptionGroup) else ()
