@@ -192,6 +192,39 @@ async def test_a_replay_from_a_named_step_runs_it_and_the_later_ones_again(sched
 
 
 @pytest.mark.parametrize(
+    "from_step, repeated",
+    [("outer/middle/late", ["late", "outer", "slash"]), ("outer/slash", ["slash"])],
+    ids=["nested", "slash"],
+)
+async def test_a_replay_from_a_nested_step_enters_the_steps_around_it(scheduler, from_step, repeated):
+    ran = []
+    broken = [True]
+
+    @scheduler.handler(max_attempts=1)
+    async def nested(context: Context):
+        async def middle():
+            await context.step("early", ran.append, "early")
+            await context.step("late", ran.append, "late")
+
+        async def outer():
+            await context.step("middle", middle)
+            ran.append("outer")
+
+        await context.step("outer", outer)
+        await context.step("outer/slash", ran.append, "slash")
+        assert not broken
+
+    task = await scheduler.submit("nested")
+    with pytest.raises(errors.TaskFailed):
+        await task.result(LIMIT_S)
+    broken.clear()
+    ran.clear()
+    await scheduler.replay(task.id, from_step=from_step)
+    await task.result(LIMIT_S)
+    assert ran == repeated
+
+
+@pytest.mark.parametrize(
     "value, words", [("x" * (33 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
 )
 async def test_a_result_that_cannot_be_stored_fails_the_task_without_a_retry(scheduler, value, words):
