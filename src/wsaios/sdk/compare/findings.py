@@ -30,7 +30,7 @@ def result_of(rounds: Rounds) -> Comparison:
     for (first, one), (second, other) in combinations(zip(names, rounds.answers, strict=True), 2):
         rows = one.results.keys() & other.results.keys()
         agreeing = sum(one.agrees(other, row) for row in rows)
-        agreement.append(Agreement(first, second, len(rows), agreeing / len(rows)))
+        agreement.append(Agreement(first, second, len(rows), agreeing / len(rows), one.agreement_by_field(other, rows)))
     ended_by = "rows" if schedule.done == (len(rounds.expected) or rounds.input_rows) else "sample"
     result = Comparison(
         candidates=candidates,

@@ -63,12 +63,16 @@ class MissedLabel(msgspec.Struct, frozen=True):
 
 
 class Agreement(msgspec.Struct, frozen=True):
-    """The `share` of their common `rows` on which two candidates gave the same answer."""
+    """The `share` of their common `rows` on which two candidates gave the same answer.
+
+    If the answers have several fields, `share` compares all of them, and `fields` has the share for each.
+    """
 
     first: str
     second: str
     rows: int
     share: float
+    fields: dict[str, float] = {}
 
 
 class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -161,7 +165,7 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
             yield "the comparison reached " + option("max_cost") + "; raise it to continue"
         if self.leader is None:
             for pair in self.agreement:
-                yield f"{pair.first} and {pair.second} agree on {pair.share:.1%} of {amount(pair.rows, 'row')}"
+                yield from _agreement_lines(pair)
             or_folds = " or " + option("folds", 5) if self.candidates[0].method.examples else ""
             yield "agreement does not say who is right; for a recommendation, add " + option("expect") + or_folds
         else:
@@ -225,6 +229,12 @@ class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         return "\n".join((*self.table_lines(), *self.findings()))
+
+
+def _agreement_lines(pair: Agreement) -> Iterator[str]:
+    yield f"{pair.first} and {pair.second} agree on {pair.share:.1%} of {amount(pair.rows, 'row')}"
+    if pair.fields:
+        yield "by field: " + ", ".join(f"{name} {share:.1%}" for name, share in pair.fields.items())
 
 
 def _row_problems(candidate: CandidateResult) -> Iterator[str]:

@@ -119,6 +119,7 @@ def test_few_labelled_rows_give_a_leader_and_no_recommendation(command, calls):
 def test_without_expected_answers_the_disagreements_come_first(command):
     found = command(*BIG_AND_POOR, "--limit", "10", "--out", "both.csv", "--json")
     assert (found["recommended"], found["command"], found["agreement"][0]["share"]) == (None, None, 0.5)
+    assert found["agreement"][0]["fields"] == {}
     with Path("both.csv").open(encoding="utf-8-sig", newline="") as file:
         lines = list(csv.DictReader(file))
     assert [each["agree"] for each in lines] == ["false"] * 5 + ["true"] * 5
@@ -247,3 +248,18 @@ def test_several_labels_are_compared_as_sets_and_stay_in_the_printed_command(com
     assert [each["accuracy"]["share"] for each in found["candidates"]] == [1, 0.5]
     assert " --multi-label --" in found["command"]
     assert list(pd.read_csv("both.csv").poor) == ["odd"] * 4
+
+
+def test_candidates_that_word_their_reasons_differently_agree_on_the_score(command, provider):
+    def judge(request):
+        model, number = request.body["model"], int(request.body["messages"][-1]["content"].split()[2])
+        if (model, number) == ("poor", 1):
+            return error(400, "too long")
+        return chat(json.dumps({"reason": model, "score": 2 if (model, number) == ("poor", 2) else 4}))
+
+    provider.script = judge
+    words = ("compare", "in.csv", "--prompt", "It's {text}", "--model", "big", "--model", "poor", "--limit", "10")
+    fields = ("--field", "reason", "--field", "score integer")
+    assert "by field: reason 0.0%, score 80.0%" in command(*words, *fields)
+    (pair,) = command(*words, *fields, "--json")["agreement"]
+    assert (pair["share"], pair["fields"]) == (0.0, {"reason": 0.0, "score": 0.8})
