@@ -54,7 +54,20 @@ def test_the_documented_header_needs_no_note(tmp_path):
     ],
 )
 def test_a_label_that_is_named_like_a_heading_stays(tmp_path, row):
-    assert read(tmp_path, row + ROWS) == LabelsFile(dict([row.split(",")]) | DESCRIBED)
+    file = read(tmp_path, row + ROWS)
+    assert file.labels == dict([row.split(",")]) | DESCRIBED
+    assert file.with_header is None
+
+
+@pytest.mark.parametrize("name, separator", [("book.csv", ","), ("book.tsv", "\t")])
+@pytest.mark.parametrize("row", ["score,rubric", "Kategorie,Beschreibung", "Refund,Money back", "Stimmung,"])
+def test_the_first_label_of_a_table_without_a_known_header_is_named(tmp_path, row, name, separator):
+    file = read(tmp_path, (row + ROWS).replace(",", separator), name)
+    assert file.note.startswith(f"{row.split(',')[0]!r} is read as a label")
+
+
+def test_a_plain_list_of_labels_needs_no_note(tmp_path):
+    assert read(tmp_path, "Billing\nLogin\nOther").note == ""
 
 
 @pytest.mark.parametrize("row", ["ID,number", "No,explanation", "Definition,meaning", "code,definition"])

@@ -25,6 +25,16 @@ def notes_on(folder, cells, prompt_columns=("when",)):
         ([(90210, "00000"), (2134, "00000")], "leading zeros"),
         ([(21341234, r"00000\-0000")], "leading zeros"),
         ([(7, '"No. "000')], "leading zeros"),
+        ([(0, '"$"#,##0.00_);("$"#,##0.00)')], "the currency sign or unit '$'"),
+        ([(12.5, "$#,##0.00")], "the currency sign or unit '$'"),
+        ([(12.5, r"#,##0.00\ [$€-407];[Red]\-#,##0.00\ [$€-407]")], "the currency sign or unit '€'"),
+        ([(12.5, '_-[$CHF]\\ * #,##0.00_-;_-[$CHF]\\ * "-"??_-')], "the currency sign or unit 'CHF'"),
+        ([(12.5, '0.0" kg"')], "the currency sign or unit 'kg'"),
+        ([(12.5, r"0.0\ \k\m")], "the currency sign or unit 'km'"),
+        ([(12.5, "0.00元")], "the currency sign or unit '元'"),
+        ([(12.5, '0.0"°"')], "the currency sign or unit '°'"),
+        ([(7.5, '0.0"%"')], "the currency sign or unit '%'"),
+        ([(7.5, r"0.0\%")], "the currency sign or unit '%'"),
     ],
 )
 def test_a_column_of_the_prompt_is_named(tmp_path, cells, change):
@@ -36,8 +46,12 @@ def test_a_column_of_the_prompt_is_named(tmp_path, cells, change):
 @pytest.mark.parametrize(
     "value, number_format",
     [
-        (7.5, '0.0"%"'),
-        (7.5, r"0.0\%"),
+        (7.5, '_(* #,##0.00_);_(* \\(#,##0.00\\);_(* "-"??_);_(@_)'),
+        (7.5, "#,##0.00_€;[Red]-#,##0.00"),
+        (7.5, '0.0;-0.0;"none"'),
+        (7.5, "[$-409]0.0"),
+        (46000, 'yyyy"年"m"月"d"日"'),
+        ("$5", '"$"0'),
         ("7.5%", "0%"),
         (90210, "00000"),
         ("02134", "00000"),

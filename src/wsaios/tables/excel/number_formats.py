@@ -1,6 +1,7 @@
-"""Find the columns whose numbers mean something else without their format, such as 7.5%, 1:30:00 and 02134."""
+"""Find the columns whose numbers mean something else without their format, such as 7.5%, 1:30:00, 02134 and $12."""
 
 import re
+import unicodedata
 import zipfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
@@ -8,7 +9,7 @@ from operator import itemgetter
 from typing import IO, Any, Final
 from xml.etree import ElementTree as ET
 
-from openpyxl.styles.numbers import BUILTIN_FORMATS, is_timedelta_format
+from openpyxl.styles.numbers import BUILTIN_FORMATS, is_date_format, is_timedelta_format
 from openpyxl.utils import column_index_from_string, get_column_letter
 from openpyxl.xml.constants import ARC_STYLE
 
@@ -17,9 +18,14 @@ from wsaios.tables.excel.marks import overlapping_chunks
 _PERCENTAGES: Final = "percentages, which the model gets as fractions (0.075 for 7.5%)"
 _DURATIONS: Final = "durations, which the model gets as seconds (5400.0 for 1:30:00)"
 _LEADING_ZEROS: Final = "leading zeros, which the model does not get (2134 for 02134)"
+_UNIT: Final = "the currency sign or unit {!r}, which the model does not get"
 _NUMBER_TYPES: Final = frozenset({int, float, timedelta})
 _LITERALS: Final = re.compile(r'"[^"]*"|[\\_*].|\[[^\]]*\]')
 """The parts of a format that are no digits of the number: text, spacing, colours and conditions."""
+_TOKENS: Final = re.compile(
+    r'"(?P<quoted>[^"]*)"|\\(?P<escaped>.)|\[\$(?P<currency>[^-\]]*)[^\]]*\]|[_*].|\[[^\]]*\]|(?P<bare>.)'
+)
+"""The parts of a format. Those without a group are spacing, colours and conditions."""
 _PADDED: Final = re.compile(r"[^0.?]*(0[-0# ()/]*)")
 _Lines = Iterable[tuple[int, Sequence[Any]]]
 _Rows = Mapping[int, Sequence[Any]]
@@ -56,8 +62,12 @@ def _changing_formats(archive: zipfile.ZipFile) -> dict[int, str]:
     for custom in styles.iterfind("{*}numFmts/{*}numFmt"):
         codes[custom.get("numFmtId", "")] = custom.get("formatCode", "")
     used = [codes.get(style.get("numFmtId", "0"), "") for style in styles.iterfind("{*}cellXfs/{*}xf")]
-    changing = {code for code in set(used) if is_timedelta_format(code) or _is_percentage(code) or _width(code) > 1}
+    changing = set(filter(_may_change_meaning, set(used)))
     return {index: code for index, code in enumerate(used) if code in changing}
+
+
+def _may_change_meaning(code: str) -> bool:
+    return is_timedelta_format(code) or _is_percentage(code) or _width(code) > 1 or bool(_unit(code))
 
 
 def _search(xml: IO[bytes], rows: _Rows, columns: Iterable[int], formats: Mapping[int, str]) -> dict[int, str]:
@@ -97,7 +107,10 @@ def _change(value: object, code: str, column: Iterable[Any]) -> str:
     if _is_percentage(code):
         return _PERCENTAGES
     first_unpadded = 10 ** (_width(code) - 1)
-    return _LEADING_ZEROS if any(type(cell) is int and 0 <= cell < first_unpadded for cell in column) else ""
+    if _width(code) > 1 and any(type(cell) is int and 0 <= cell < first_unpadded for cell in column):
+        return _LEADING_ZEROS
+    unit = _unit(code)
+    return _UNIT.format(unit) if unit else ""
 
 
 def _is_percentage(code: str) -> bool:
@@ -108,3 +121,23 @@ def _width(code: str) -> int:
     """Return the number of digits to which a format pads whole numbers with zeros, or 0 if it is of another kind."""
     padded = _PADDED.fullmatch(_LITERALS.sub("", code).partition(";")[0])
     return len(re.findall("[0#]", padded[1])) if padded else 0
+
+
+def _unit(code: str) -> str:
+    """Return the currency sign or unit that a format shows beside a positive number, or an empty text."""
+    if is_date_format(code):
+        return ""
+    shown = ""
+    for token in _TOKENS.finditer(code):
+        bare = token["bare"] or ""
+        if bare == ";":
+            break
+        # The other ASCII characters are codes, such as the E of an exponent.
+        if bare == "$" or not bare.isascii():
+            shown += bare
+        shown += token["quoted"] or token["escaped"] or token["currency"] or ""
+    return shown.strip(" \xa0-()") if any(map(_belongs_to_unit, shown)) else ""
+
+
+def _belongs_to_unit(character: str) -> bool:
+    return character.isalpha() or character in "%‰" or unicodedata.category(character) in {"Sc", "So"}
