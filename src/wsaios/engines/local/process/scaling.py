@@ -1,6 +1,8 @@
 """Decide from the measured load when a process pool grows and shrinks. Times are monotonic seconds."""
 
-from wsaios.kernel.task import Processes
+from wsaios.engines.local.tracker import Warn
+from wsaios.kernel.task import LaneSpec, Processes
+from wsaios.system.cpus import usable_cpu_count, usable_cpus
 
 
 class Shortage:
@@ -52,3 +54,23 @@ class Need:
         self._worked_s += spent_s
         if self._worked_s >= self._share_s:
             self.renew(now_s)
+
+
+class CpuLimitWatch:
+    """Warns once if a pool with a worker for each of the machine's CPUs grows beyond a container's CPU limit."""
+
+    def __init__(self, spec: LaneSpec, warn: Warn) -> None:
+        self._lane = spec.name
+        self._warn = warn
+        self._is_watching = spec.processes.count is None and spec.slots == len(usable_cpus())
+
+    def check(self, workers: int) -> None:
+        """Record that the pool has grown to this many workers."""
+        if self._is_watching and workers > (cpu_limit := usable_cpu_count()):
+            self._is_watching = False
+            self._warn(
+                "this lane starts a process for each CPU, which is more than its container's CPU limit; "
+                f"set slots in [lanes.{self._lane}], or pass lanes={{{self._lane!r}: {cpu_limit}}} to Scheduler",
+                lane=self._lane,
+                cpu_limit=cpu_limit,
+            )
