@@ -37,6 +37,26 @@ tests:
     input_series: []
     promql_expr_test:
       - *no_leader
+  - interval: 1m
+    input_series:
+      - { series: 'wsaios_leader{job="alive"}', values: 1x100 }
+      - { series: 'wsaios_leader{job="crashed"}', values: 1x5 stale }
+      - { series: 'up{job="crashed"}', values: 1x5 0x95 }
+      - { series: 'wsaios_leader{job="removed"}', values: 1x5 stale }
+      - { series: 'up{job="not_wsaios"}', values: 0x100 }
+    promql_expr_test:
+      - expr: &without_leader count by (job) (ALERTS{alertname="WsaiosNoLeader", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: *without_leader
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{job="crashed"}', value: 1 }
+          - { labels: '{job="removed"}', value: 1 }
+      - expr: *without_leader
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{job="crashed"}', value: 1 }
   - interval: 15s
     input_series:
       - { series: 'wsaios_leader{job="w"}', values: 1x40 }

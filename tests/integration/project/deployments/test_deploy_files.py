@@ -83,6 +83,17 @@ def test_the_guide_creates_the_secret_that_pods_read_and_a_valid_egress_rule(pod
     assert " passed for resource " in validate(policy).stdout
 
 
+@pytest.mark.parametrize("wait_status, is_resumed", [(0, True), (1, False)])
+def test_the_guides_rollout_resumes_the_workers_only_after_the_old_schedulers_are_gone(wait_status, is_resumed):
+    guide = (ROOT / "docs/how-to/deploy.md").read_text()
+    commands = re.search(r"```sh\n(old=.*?)```", guide, re.DOTALL)[1]
+    kubectl = f'kubectl() {{ echo "$*"; case "$*" in *" wait "*) return {wait_status};; esac; }}\n'
+    done = subprocess.run(
+        ["/bin/sh", "-c", kubectl + commands], capture_output=True, text=True, timeout=60, check=False
+    )
+    assert ("rollout resume" in done.stdout) == is_resumed
+
+
 def test_a_misspelt_field_fails_validation(tmp_path):
     misspelt = tmp_path / "worker.yaml"
     misspelt.write_text((DEPLOY / "kubernetes/base/worker.yaml").read_text().replace("runAsNonRoot", "runAsNonroot"))
