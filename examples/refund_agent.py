@@ -2,7 +2,7 @@
 
 The first run looks up an order, asks to refund it, and exits while the task waits. Run it again with ``--approve`` or
 ``--deny``. The agent then starts from the top, but its first two answers and the look-up come from the ledger,
-``refunds.db``. Delete that file to start over.
+``refunds.db``, although the time in its prompt has changed. Delete that file to start over.
 
 Needs ``pip install openai``, and no API key: the model is a script. To use a real one, change the call of `add_model`
 to ``scheduler.add_model("chat", model=NAME)``, and set OPENAI_API_KEY.
@@ -11,6 +11,7 @@ to ``scheduler.add_model("chat", model=NAME)``, and set OPENAI_API_KEY.
 import argparse
 import asyncio
 import json
+import time
 
 from openai import OpenAI
 
@@ -29,7 +30,7 @@ def look_up(order: str) -> str:
 
 @step(approval=True)
 def refund(order: str, amount: int) -> str:
-    """Pay an amount back."""
+    """Pay an amount back. The person approves these arguments, so the tool acts on nothing else."""
     print(f"paying back {amount}, with the idempotency key {idempotency_key()}")
     return f"refunded {amount} for {order}"
 
@@ -45,9 +46,10 @@ TOOLS = [
 ]
 
 
-def agent(ticket: str) -> str:
+def agent(question: str) -> str:
     """Run an ordinary tool loop, which knows nothing of WSAIOS."""
-    messages = [{"role": "user", "content": ticket}]
+    instructions = f"Help the customer. The time is {time.ctime()}."
+    messages = [{"role": "system", "content": instructions}, {"role": "user", "content": question}]
     while True:
         message = client.chat.completions.create(model="chat", messages=messages, tools=TOOLS).choices[0].message
         if not message.tool_calls:
@@ -58,10 +60,10 @@ def agent(ticket: str) -> str:
             messages.append({"role": "tool", "tool_call_id": call.id, "content": result})
 
 
-def support(context: Context, ticket: str) -> str:
-    """Run the agent durably."""
-    with durable(context):
-        return agent(ticket)
+def support(context: Context, ticket_id: str, question: str) -> str:
+    """Run the agent durably, in one block for each ticket. The name lets it keep its answers if the prompt changes."""
+    with durable(context, conversation=ticket_id):
+        return agent(question)
 
 
 class ScriptedModel:
@@ -99,7 +101,8 @@ async def main(*, approved: bool | None) -> None:
     scheduler.add_model("chat", ScriptedModel)
     scheduler.add_handler("support", support)
     async with scheduler:
-        task = await scheduler.submit("support", {"ticket": "Order A17 never came."}, idempotency_key="ticket-1")
+        ticket = {"ticket_id": "T-1042", "question": "Order A17 never came."}
+        task = await scheduler.submit("support", ticket, idempotency_key=ticket["ticket_id"])
         if (approval := await waiting_approval(task)) is not None:
             print(f"{task.id} waits for an approval of {approval.show}")
             if approved is None:

@@ -77,7 +77,7 @@ def reply_to(request):
     if request.path.endswith("/messages"):
         return _message(name, arguments, unique)
     if request.path.endswith("/responses"):
-        return _response(name, arguments, unique)
+        return response(ANSWER, [] if name is None else [(name, arguments)])
     return chat(ANSWER) if name is None else tool_calls((f"call_{unique}", name, arguments))
 
 
@@ -89,18 +89,20 @@ def _message(name, arguments, unique):
     return Reply(200, message | {"stop_reason": "end_turn" if name is None else "tool_use", "usage": _USAGE})
 
 
-def _response(name, arguments, unique):
-    text = {"type": "output_text", "text": ANSWER, "annotations": []}
-    item = {"type": "message", "role": "assistant", "content": [text]}
-    if name is not None:
-        item = {"type": "function_call", "call_id": f"call_{unique}", "name": name, "arguments": json.dumps(arguments)}
+def response(text, calls=()):
+    """Return a Responses API answer with new ids. It makes these (name, arguments) calls, or else says `text`."""
+    items = [
+        {"type": "function_call", "call_id": _new_id("call"), "name": name, "arguments": json.dumps(arguments)}
+        for name, arguments in calls
+    ]
+    if not items:
+        content = [{"type": "output_text", "text": text, "annotations": []}]
+        items = [{"type": "message", "role": "assistant", "content": content}]
+    output = [item | {"id": _new_id("item"), "status": "completed"} for item in items]
     details = {"input_tokens_details": {"cached_tokens": 0}, "output_tokens_details": {"reasoning_tokens": 0}}
-    response = {
-        "id": f"resp_{unique}",
-        "object": "response",
-        "created_at": 1,
-        "model": "support",
-        "status": "completed",
-    }
-    output = [item | {"id": f"item_{unique}", "status": "completed"}]
-    return Reply(200, response | {"output": output, "usage": _USAGE | details | {"total_tokens": 9}})
+    body = {"id": _new_id("resp"), "object": "response", "created_at": 1, "model": "support", "status": "completed"}
+    return Reply(200, body | {"output": output, "usage": _USAGE | details | {"total_tokens": 9}})
+
+
+def _new_id(prefix):
+    return f"{prefix}_{secrets.token_hex(6)}"

@@ -47,13 +47,13 @@ async def _serve(handler, backend):
     scheduler.add_handler("support", handler, backoff_initial_s=0)
     async with scheduler:
         task = await scheduler.submit("support", {"ticket": TICKET}, idempotency_key="ticket", max_cost=100)
-        approving = asyncio.create_task(_approve(task))
+        approving = asyncio.create_task(approve(task))
         result = await task.result()
         approving.cancel()
         print(json.dumps({"result": result, "cost": (await task.status()).usage.cost}))
 
 
-async def _approve(task):
+async def approve(task):
     """Approve once the task is suspended, so that its handler has to start again."""
     while True:
         waits = [step for step in await task.steps() if step.kind == "wait_for" and step.state == "waiting"]

@@ -4,39 +4,32 @@ import sys
 
 import pytest
 
-from tests.acceptance.agents.scenario import ANSWER, reply_to, variables_for
-from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.agents.guide_app import WSAIOS, follow_script, working, write_files
+from tests.acceptance.agents.scenario import variables_for
 from tests.acceptance.model_service import model_service
 from tests.polling import until
 from tests.windows.wine import running_program
 from wsaios import Client
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
-WSAIOS = (sys.executable, "-m", "wsaios")
 
 
 def test_following_the_guide(tmp_path):
-    for block in blocks(DOCS / "how-to" / "make-an-agent-durable.md"):
-        if block.file:
-            (tmp_path / block.file).write_text(block.text)
+    write_files(tmp_path)
 
     def output_of(*command):
-        with running_program(command, tmp_path, variables) as program:
+        with running_program(command, tmp_path, variables_for(service)) as program:
             assert program.finish() == 0, program.output
         return program
 
     with model_service() as service:
-        service.script = reply_to
-        variables = variables_for(service)
-        with running_program([*WSAIOS, "work", "--app", "support:scheduler"], tmp_path, variables) as worker:
-            worker.wait_for("Ctrl-C stops")
+        service.script = follow_script
+        with working("support", tmp_path, service):
             task_id = output_of(sys.executable, "submit.py").output.strip()
             with Client(str(tmp_path / "wsaios.db")) as client:
                 until(lambda: "approve-" in (client.status(task_id).reason or ""))
-                event = output_of(*WSAIOS, "task", "show", task_id).wait_for("the event '(approve-refund@.*)'")[1]
+                shown = output_of(*WSAIOS, "task", "show", task_id)
+                event = shown.wait_for("the event '(approve-refund@T-1042:.*)'")[1]
                 output_of(*WSAIOS, "task", "signal", task_id, event, "--data", "true")
-                assert client.result(task_id) == ANSWER
-            worker.process.terminate()
-            assert worker.finish() == 0, worker.output
+                assert client.result(task_id) == "refunded 40 for A17"
     assert len(service.requests) == 2
-    assert "refunded A1" in str(service.requests[-1].body)
