@@ -141,6 +141,23 @@ def test_erased_requests_that_had_moved_between_pages_are_gone_after_a_stop():
     assert (holding("PRIVATE"), holding("PUBLIC")) == ([], [LEDGER])
 
 
+def test_later_requests_reuse_the_space_of_erased_ones():
+    owner = LedgerOwner(SqliteLedger(LEDGER, synchronous="OFF"))
+    owner.write(shards=[shard(1)])
+    for first in range(1, 1000, 50):
+        tasks = [task(number) for number in range(first, first + 50)]
+        owner.write(accepted=tasks, payloads=[Payload(call.id, 0, b"x" * 2500) for call in tasks])
+        for call in tasks:
+            call.stored_fence = call.fence
+        owner.end(*map(outcome, tasks), erased=[Payload(call.id, 0, b"{}") for call in tasks])
+    with closing(apsw.Connection(LEDGER)) as reader:
+        size_bytes = reader.pragma("page_count") * reader.pragma("page_size")
+        arguments = reader.execute("SELECT data, count(*) FROM payload GROUP BY data").fetchall()
+    owner.ledger.close()
+    assert arguments == [(b"{}", 1000)]
+    assert size_bytes < 1000 * 2500 / 2
+
+
 @pytest.mark.parametrize("ledger", ["postgres"], indirect=True)
 def test_on_postgres_the_command_says_what_the_operator_must_do(wsaios, ledger):
     async def create():
