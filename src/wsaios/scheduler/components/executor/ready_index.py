@@ -26,6 +26,7 @@ class ReadyIndex:
     Attributes:
         handlers: The registered handlers by name.
         windows: The windows by shard id.
+        model_windows: Those of them whose handler is a model.
         online_windows: Those of them that can hold gateway requests above the bulk class.
         lanes: The queue of each registered lane.
         timings: Measured run times.
@@ -41,6 +42,7 @@ class ReadyIndex:
     def __init__(self) -> None:
         self.handlers: dict[str, HandlerSpec] = {}
         self.windows: dict[int, ShardWindow] = {}
+        self.model_windows: dict[int, ShardWindow] = {}
         self.online_windows: dict[int, ShardWindow] = {}
         self.lanes: dict[str, LaneQueue] = {}
         self.timings = Timings(self.lanes.get)
@@ -81,6 +83,8 @@ class ReadyIndex:
         if window is None:
             window = self.windows[shard.id] = ShardWindow(shard, complete=complete)
             self._touched[shard.id] = window
+            if shard.handler.startswith(MODEL):
+                self.model_windows[shard.id] = window
             # Class 0 is bulk. A gateway request always calls a model, and is never a row of a batch.
             if shard.priority_class and not shard.batch and shard.handler.startswith(MODEL):
                 self.online_windows[shard.id] = window
@@ -152,6 +156,7 @@ class ReadyIndex:
     def drop(self, window: ShardWindow) -> None:
         """Remove a window that has no ready tasks, in memory or in the ledger."""
         self.windows.pop(window.shard.id, None)
+        self.model_windows.pop(window.shard.id, None)
         self.online_windows.pop(window.shard.id, None)
         self._touched.pop(window.shard.id, None)
 
