@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.trace import TraceContext
 
-Attributes = dict[str, str | int | list[str]]
+Attributes = dict[str, str | int | float | list[str]]
 
 
 class Span(msgspec.Struct):

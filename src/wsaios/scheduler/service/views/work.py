@@ -53,6 +53,11 @@ class WorkView:
         core = self._loop.core
         return None if core is None else core.table.tasks.get(task_id)
 
+    def shard(self, shard_id: int) -> Shard | None:
+        """Return a shard."""
+        core = self._loop.core
+        return None if core is None else core.table.shards.get(shard_id)
+
     def batch(self, batch_id: int) -> Batch | None:
         """Return a batch, if it is unfinished."""
         core = self._loop.core
