@@ -11,12 +11,12 @@ from wsaios.kernel.trigger import HISTORY_LENGTH, Gap, TimeRecord
 from wsaios.kernel.views import amount
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.triggers.history import History
+from wsaios.scheduler.core.triggers.outages import MAX_OUTAGES
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 _WARNING_INTERVAL_US: Final = 3_600_000_000
 _MAX_GAPS: Final = 30
 """Enough for an hour of a schedule that fires every minute, and skips every other time."""
-_MAX_OUTAGES: Final = 100
 
 
 class Gaps:
@@ -36,7 +36,7 @@ class Gaps:
         first_us = next(cron.between(trigger.status.through_us, upto_us))
         self._dropped(trigger, Gap(first_us, times_us[-1]))
         if trigger.needs_every_time:
-            trigger.status.outages = [*trigger.status.outages, Gap(first_us, times_us[-1])][-_MAX_OUTAGES:]
+            trigger.status.outages = [*trigger.status.outages, Gap(first_us, times_us[-1])][-MAX_OUTAGES:]
 
     def skipped(self, trigger: RegisteredTrigger, at_us: int) -> None:
         """Record that the firing for a scheduled time has started nothing.

@@ -1,20 +1,21 @@
 """Record what became of each schedule's latest times, and whether a trigger's latest work failed."""
 
 from bisect import bisect_left
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from operator import attrgetter
 from typing import NamedTuple, cast
 
+from wsaios.definitions.triggers.cron import Cron
 from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.ids import Prefix, decode
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Batch
-from wsaios.kernel.trigger import DROPPED, HISTORY_LENGTH, Occurrence, TimeRecord, scheduled_key
+from wsaios.kernel.trigger import DROPPED, HISTORY_LENGTH, Occurrence, TimeRecord, TriggerState, scheduled_key
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_finished
-from wsaios.scheduler.core.triggers.outages import note_backfill
+from wsaios.scheduler.core.triggers.outages import keep_until_success, note_backfill
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 
@@ -57,7 +58,7 @@ class History:
         record = TimeRecord(occurrence.at_us, "running", status.last)
         self._watch(trigger, record)
         if occurrence.backfill_role == "past":
-            self._note_backfill(trigger, record)
+            self._change_backfills(trigger, note_backfill, record)
         if is_scheduled(trigger, occurrence):
             self.add(trigger, record)
         self._release(trigger, previous_work)
@@ -80,8 +81,12 @@ class History:
         """Record the outcomes of the watched tasks among these finished ones."""
         if tasks := self._watched["task"]:
             for end in closed:
-                if end.outcome.id in tasks:
-                    self._ended(tasks[end.outcome.id], State(end.outcome.state).word)
+                if (watched := tasks.get(end.outcome.id)) is None:
+                    continue
+                self._ended(watched, State(end.outcome.state).word)
+                if _is_needed(self._registry.named(watched.trigger), watched.at_us):
+                    # The trigger reports it. Once a backfill has made up for it, nobody must be told to replay it.
+                    self._table.failure_tallies.remove(end.outcome, self._table.shards[end.outcome.shard])
 
     def note_runs(self, ended: Iterable[Run]) -> None:
         """Record the outcomes of the watched runs among these finished ones."""
@@ -98,11 +103,13 @@ class History:
             if batch_id in batches and is_finished(batch):
                 self._ended(batches[batch_id], _state_of(batch))
 
-    def _note_backfill(self, trigger: RegisteredTrigger, record: TimeRecord) -> None:
+    def _change_backfills(
+        self, trigger: RegisteredTrigger, change: Callable[[TriggerState, Cron, TimeRecord], None], record: TimeRecord
+    ) -> None:
         if trigger.cron is None or not trigger.needs_every_time:
             return
         before = trigger.status.backfills
-        note_backfill(trigger.status, trigger.cron, record)
+        change(trigger.status, trigger.cron, record)
         for earlier in before:
             if earlier not in trigger.status.backfills:
                 self._release(trigger, earlier.work)
@@ -119,6 +126,8 @@ class History:
             status.failed = record if outcome == "failed" else None
             if earlier is not None:
                 self._release(trigger, earlier.work)
+        if outcome == "failed" and _is_needed(trigger, record.at_us):
+            self._change_backfills(trigger, keep_until_success, record)
         if outcome == "succeeded":
             status.backfills = [other for other in status.backfills if other.at_us != record.at_us]
             self._unwatch(record.work)
@@ -143,6 +152,11 @@ class History:
 def is_scheduled(trigger: RegisteredTrigger, occurrence: Occurrence) -> bool:
     """Return whether a firing is for a time of the schedule, rather than for an event or a request to fire now."""
     return occurrence.backfill_role == "past" or occurrence.key == scheduled_key(trigger.spec.name, occurrence.at_us)
+
+
+def _is_needed(trigger: RegisteredTrigger, at_us: int) -> bool:
+    """Return whether this is a time of the trigger's schedule, and work for a later time cannot make up for it."""
+    return trigger.needs_every_time and trigger.cron is not None and trigger.cron.after(at_us - 1) == at_us
 
 
 def _open_records(trigger: RegisteredTrigger) -> list[TimeRecord]:

@@ -1,6 +1,7 @@
-"""Keep a trigger's missed times until their backfill has succeeded.
+"""Keep a trigger's missed and failed times until work for them has succeeded.
 
-A time is in `TriggerState.outages` until a backfill starts its work, and then in `TriggerState.backfills`.
+A missed time is in `TriggerState.outages` until a backfill starts its work, and then in `TriggerState.backfills`.
+A failed time has work already, which a replay can make succeed, so it begins in `TriggerState.backfills`.
 """
 
 from collections.abc import Iterable
@@ -9,25 +10,31 @@ from typing import Final
 from wsaios.definitions.triggers.cron import Cron
 from wsaios.kernel.trigger import DROPPED, Gap, TimeRecord, TriggerState
 
-_MAX_BACKFILLS: Final = 30
-"""The state is written twice per firing. Older unsuccessful times return to `outages`, which forgets their work."""
+MAX_OUTAGES: Final = 100
+_MAX_BACKFILLS: Final = 100
+"""Older unsuccessful times return to `outages`, which forgets their work."""
 
 
 def note_backfill(status: TriggerState, cron: Cron, record: TimeRecord) -> None:
     """Note the work that a backfill has started, if its time was dropped. Call it before the history changes."""
     at_us = record.at_us
-    others = [other for other in status.backfills if other.at_us != at_us]
     was_dropped = (
-        len(others) < len(status.backfills)
+        any(other.at_us == at_us for other in status.backfills)
         or any(gap.first_us <= at_us <= gap.last_us for gap in status.outages)
         or any(other.at_us == at_us and other.outcome in DROPPED for other in status.history)
     )
-    if not was_dropped:
-        return
+    if was_dropped:
+        keep_until_success(status, cron, record)
+
+
+def keep_until_success(status: TriggerState, cron: Cron, record: TimeRecord) -> None:
+    """Keep a time in `TriggerState.backfills`, with the work that can make up for it."""
+    at_us = record.at_us
+    others = [other for other in status.backfills if other.at_us != at_us]
     outages = [rest for gap in status.outages for rest in _without(cron, gap, at_us)]
     if len(others) >= _MAX_BACKFILLS:
         oldest = others.pop(0)
-        outages = merged(cron, [*outages, Gap(oldest.at_us, oldest.at_us)])
+        outages = merged(cron, [*outages, Gap(oldest.at_us, oldest.at_us)])[-MAX_OUTAGES:]
     status.outages = outages
     status.backfills = [*others, record]
 

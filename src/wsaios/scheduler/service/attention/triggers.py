@@ -24,7 +24,13 @@ from wsaios.kernel.trigger import (
 from wsaios.kernel.views import amount
 from wsaios.scheduler.core.triggers.gaps import backfill_remedy, times_of
 from wsaios.scheduler.core.triggers.problems import compiled_copy, overdue, problems_of, unfilled_gaps
-from wsaios.scheduler.core.triggers.registry import HISTORY_SNAPSHOTS, SPECS, RegisteredTrigger, whole_history
+from wsaios.scheduler.core.triggers.registry import (
+    FAILED_TIMES,
+    HISTORY_SNAPSHOTS,
+    SPECS,
+    RegisteredTrigger,
+    whole_history,
+)
 from wsaios.scheduler.core.workflows.catalog import WORKFLOW
 from wsaios.scheduler.service.attention.work import START_COMMAND
 
@@ -120,6 +126,8 @@ def _stored_state(reads: Reads, name: str) -> TriggerState | None:
     status = msgspec.convert(facts[0], TriggerState)
     if status.dropped_us and (snapshots := reads.asked(FactOf(HISTORY_SNAPSHOTS, name)).facts):
         status.history = whole_history(msgspec.convert(snapshots[0], list[TimeRecord]), status.history)
+    for failed in reads.asked(FactOf(FAILED_TIMES, name)).facts:
+        status.backfills = msgspec.convert(failed, list[TimeRecord]) + status.backfills
     return status
 
 

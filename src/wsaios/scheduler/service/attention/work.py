@@ -116,16 +116,17 @@ def _overdue_calls(overview: Overview, handler: str) -> AttentionItem:
 
 
 def _cancelling(handler: str | None) -> str:
-    return f"`{_list_command('ready', handler)}` lists the waiting tasks, and `wsaios task cancel ID` cancels one"
+    return f"`{list_command('ready', handler)}` lists the waiting tasks, and `wsaios task cancel ID` cancels one"
 
 
 def _retrying(handler: str) -> str:
-    return f"`{_list_command('retrying', handler)}` lists the calls that will be retried"
+    return f"`{list_command('retrying', handler)}` lists the calls that will be retried"
 
 
 def _showing(task_id: str) -> str:
     return f"`wsaios task show {task_id}` shows the first one"
 
 
-def _list_command(state: str, handler: str | None) -> str:
+def list_command(state: str, handler: str | None) -> str:
+    """Return the command that lists the tasks in a state, of one handler or of all."""
     return shlex.join(["wsaios", "task", "list", "--state", state, *(["--handler", handler] if handler else [])])

@@ -1,4 +1,4 @@
-"""Missed times stay on the list until their backfill succeeds, whether or not a scheduler fires the trigger."""
+"""Missed and failed times stay on the list until they succeed, whether or not a scheduler fires the trigger."""
 
 import re
 from random import Random
@@ -7,9 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from tests.unit.scheduler.core.triggers.alarm import LANGUAGES
-from tests.unit.scheduler.core.triggers.nightly import DAY_US, Nightly
+from tests.unit.scheduler.core.triggers.nightly import DAY_US, STARTS, Nightly
 from wsaios.cli.trigger.views import trigger_lines
+from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import Verdict
+from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.trigger import OnCron, StartTask, StartWorkflow
 from wsaios.scheduler.service.attention.triggers import stored_triggers, trigger_items
 
@@ -97,7 +99,7 @@ def fail_one(night):
     night.until(night.now_us)
 
 
-@pytest.mark.parametrize("nights", [3, 35])
+@pytest.mark.parametrize("nights", [3, 35, 105])
 def test_a_night_whose_backfill_fails_stays_on_the_list(nights):
     night = Nightly()
     night.restart((nights + 1) * DAY_US)
@@ -164,3 +166,47 @@ def test_the_last_firing_does_not_go_back_after_a_backfill():
     assert f"{fired.last_for:%Y-%m-%d}" in list(trigger_lines([replace(view, next_at=None)]))[1]
     night.pass_days(1)
     assert night.view().last_for.day == night.view().latest_for.day == 16
+
+
+def fail_two_nights(night):
+    for _ in range(2):
+        night.pass_days(1)
+        fail_one(night)
+
+
+@pytest.mark.parametrize("kind", STARTS)
+def test_failed_nights_outlast_later_ones_until_they_are_backfilled(kind):
+    night = Nightly(start=STARTS[kind])
+    fail_two_nights(night)
+    assert list(items(night)) == ["trigger_dropped", "trigger_failed"]
+    for _ in range(15):
+        night.pass_days(1)
+        night.finish_one()
+    night.restart()
+    assert list(items(night)) == ["trigger_dropped"]
+    assert periods(night) == [("2023-11-15", "2023-11-16")]
+    night.backfill(*periods(night)[0])
+    night.finish_all()
+    assert items(night) == {}
+
+
+def test_a_replay_makes_up_for_a_failed_night():
+    night = Nightly()
+    fail_two_nights(night)
+    first = decode(night.ids()[0])
+    for _ in range(15):
+        night.pass_days(1)
+        night.finish_one()
+    night.restart()
+    night.ask(lambda token: Act(token, "replay", Scope("task", first)))
+    night.finish_one()
+    assert periods(night) == [("2023-11-16", "2023-11-16")]
+
+
+def test_a_failed_firing_outside_the_schedule_needs_no_backfill():
+    night = Nightly()
+    night.act("fire")
+    fail_one(night)
+    night.pass_days(1)
+    night.finish_one()
+    assert items(night) == {}

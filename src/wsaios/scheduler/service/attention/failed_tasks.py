@@ -1,0 +1,55 @@
+"""Describe the handlers whose tasks have failed for good in the last 24 hours."""
+
+from collections.abc import Collection
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.attention import AttentionItem
+from wsaios.kernel.failed_tasks import FailureTally, component_of
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import ById, FactsOf
+from wsaios.kernel.task import Outcome
+from wsaios.kernel.views import amount
+from wsaios.scheduler.requests import MAX_LIST
+from wsaios.scheduler.service.attention.work import list_command
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
+
+_MAX_ERROR_CHARS: Final = 200
+
+
+async def failed_task_items(
+    reads: AsyncReads, now_us: int, tenant: str, already_named: Collection[str]
+) -> list[AttentionItem]:
+    """Describe each handler, with the most failures first. Skip one if other items name all its failed tasks."""
+    stored = msgspec.convert((await reads.asked(FactsOf(component_of(tenant)))).facts, list[FailureTally])
+    tallies = [tally for tally in stored if tally.count(now_us)]
+    if not tallies:
+        return []
+    latest_ids = tuple(task_id for tally in tallies for task_id in tally.latest)
+    outcomes = {outcome.id: outcome for outcome in (await reads.asked(ById(latest_ids))).outcomes if outcome.failure}
+    items = []
+    for tally in sorted(tallies, key=lambda tally: (-tally.count(now_us), tally.handler)):
+        count = tally.count(now_us)
+        latest = [outcomes[task_id] for task_id in tally.latest[-count:] if task_id in outcomes]
+        # If the latest tasks have been pruned, so have the earlier ones, and nothing is left to replay.
+        is_pruned = tally.latest and not latest
+        if not is_pruned and sum(encode(outcome.id) in already_named for outcome in latest) < count:
+            items.append(_item_of(tally.handler, count, latest))
+    return items
+
+
+def _item_of(handler: str, count: int, latest: list[Outcome]) -> AttentionItem:
+    task_ids = [encode(outcome.id) for outcome in latest]
+    what = f"{handler} has {amount(count, 'task')} that failed in the last 24 hours"
+    if latest:
+        error = " ".join(str(latest[-1].failure).split())
+        shown = error if len(error) <= _MAX_ERROR_CHARS else f"{error[:_MAX_ERROR_CHARS]}…"
+        what += f"; the latest is {task_ids[-1]}, with {shown}"
+    listing = f"{list_command('failed', handler)} --state lost --since 24h"
+    if len(latest) == count:
+        replay = f"wsaios task replay {' '.join(task_ids)}"
+    else:
+        replay = f"{listing} --limit {MAX_LIST} --ids | xargs wsaios task replay"
+    remedy = f"`{listing}` lists them; fix the cause, and run `{replay}`"
+    return AttentionItem("failed_tasks", what, remedy, handler, task_ids)
