@@ -22,13 +22,15 @@ def chosen_settings(
     grace_s: float,
     policy: str | AnyPolicy | None,
     fair_share: bool | FairShare | None,  # noqa: FBT001  # a setting, not a switch of this function
+    *,
+    keep_requests: bool | None = None,
 ) -> Settings:
     """Return `settings`, or else those that the other arguments make up.
 
     Raises:
         InvalidInput: names the invalid argument.
     """
-    others = [lanes, limits, policy, fair_share]
+    others = [lanes, limits, policy, fair_share, keep_requests]
     if settings is not None and (grace_s != GRACE_S or any(argument is not None for argument in others)):
         raise InvalidInput("settings", "cannot be combined with any argument but the ledger; put the others in it")
     chosen = settings or Settings(
@@ -38,6 +40,7 @@ def chosen_settings(
         grace_s=seconds("grace_s", grace_s),
         policy=policy,
         fair_share=fair_share,
+        keep_requests=keep_requests,
     )
     check_settings(chosen)
     return chosen

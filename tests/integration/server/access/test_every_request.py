@@ -31,6 +31,7 @@ LOWEST_ROLES = {
         ActOn AnsweredRequests ArgumentsOf BatchAbort BatchDefinitionOf BatchFind BatchLookUp BatchOpen
         BatchResume BatchRows BatchSeal EditedFilesOf EmitEvent GoalFeedback HandlerOf LockAct PutBlob RunStart
         SearchTasks SignalOn SignalTask StoreRunTexts StoreTexts StoredTextsOf SubmitOne TaskLogs WrittenFilesOf
+        TaskTranscript
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap

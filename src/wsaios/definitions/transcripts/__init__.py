@@ -1,0 +1,1 @@
+"""What transcripts are made of: messages in one form for all APIs, and requests cut into pieces."""

@@ -1,0 +1,40 @@
+"""Storing what durable functions ask models, if `keep_requests` is set."""
+
+from typing import Final
+
+from wsaios.kernel.durable import prefix_of
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.task import Flag, Task
+from wsaios.kernel.transcript import REQUESTED, REQUESTS, CutRequest, piece_key, request_key
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+_MAX_TASKS: Final = 1000
+
+
+class KeptRequests:
+    """Writes each request in the commit that accepts its task, with the pieces that its function has not stored yet."""
+
+    def __init__(self, table: TaskTable) -> None:
+        self._table = table
+        # The names of the stored pieces by task, least recently used first. A forgotten piece is only written again.
+        self._stored: dict[int, set[bytes]] = {}
+
+    def keep(self, parent: Task, child: Task, request: CutRequest) -> None:
+        """Store the request of a new child, unless its parent answers a request to the gateway."""
+        if parent.body.flags & Flag.TRANSIENT:
+            return
+        records = self._table.commit.records
+        stored = self._stored.pop(parent.id, set())
+        if not stored:
+            records.append(RecordChange(REQUESTED, prefix_of(parent.id), b""))
+        for name in sorted(request.pieces.keys() - stored):
+            records.append(RecordChange(REQUESTS, piece_key(parent.id, name), request.pieces[name]))
+            stored.add(name)
+        records.append(RecordChange(REQUESTS, request_key(parent.id, child.id), request.record))
+        self._stored[parent.id] = stored
+        if len(self._stored) > _MAX_TASKS:
+            del self._stored[next(iter(self._stored))]
+
+    def forget(self, task_id: int) -> None:
+        """Free the memory for a task that has ended."""
+        self._stored.pop(task_id, None)

@@ -1,0 +1,78 @@
+"""Turn a step into an entry of a transcript."""
+
+from typing import Any, Final
+
+from msgspec.structs import asdict, replace
+
+from wsaios.definitions.transcripts.messages import answer_messages
+from wsaios.kernel.durable import TaskStep
+from wsaios.kernel.task import MODEL
+from wsaios.kernel.transcript import TranscriptStep
+from wsaios.scheduler.service.transcripts.conversations import Conversations, ModelCall
+from wsaios.scheduler.service.transcripts.outline import Listed
+
+NOT_KEPT: Final = (
+    "The request wasn't kept. To keep requests, set keep_requests = true under [payloads] in wsaios.toml, or pass "
+    "Scheduler(keep_requests=True), for the scheduler that leads."
+)
+_NOT_SEEN: Final = "The request and its cost are unknown, because the agent's model is not a ScheduledModel."
+
+
+def entry_of(listed: Listed, view: TaskStep, *, finished: bool) -> TranscriptStep:
+    """Return the entry for a step, as far as its own record tells. `finished` says that its task has ended."""
+    duration_s = None if view.ended_at is None else (view.ended_at - view.started_at).total_seconds()
+    entry = TranscriptStep(**asdict(view), id=listed.id, label=listed.name.label, duration_s=duration_s)
+    if tool := listed.name.tool:
+        if listed.step.state == "waiting":
+            entry = replace(entry, state="interrupted" if finished else "running")
+        result = _returned_by_tool(view.result) if listed.name.purpose == "agent_tool" else view.result
+        return replace(entry, kind="tool", tool=tool, result=result)
+    if listed.name.purpose == "agent_request":
+        model = view.result.get("model_name") if isinstance(view.result, dict) else None
+        return replace(_with_answer(entry, listed), model=model, note=_NOT_SEEN)
+    match view.kind, view.show:
+        case "wait_for", {"tool": str(tool), "arguments": _}:
+            return replace(entry, kind="approval", tool=tool, label=tool)
+        case "wait_for", show if show is not None:
+            return replace(entry, kind="approval")
+    return entry
+
+
+def with_model_call(entry: TranscriptStep, listed: Listed, conversations: Conversations) -> TranscriptStep:
+    """Add the request and the answer to the entry of a child task, if that task calls a model."""
+    if call := conversations.calls.get(listed.id):
+        return _with_request(entry, call, conversations)
+    if entry.kind == "call" and entry.handler and entry.handler.startswith(MODEL):
+        return replace(_with_answer(entry, listed), model=entry.handler.removeprefix(MODEL), note=NOT_KEPT)
+    return entry
+
+
+def _with_request(entry: TranscriptStep, call: ModelCall, conversations: Conversations) -> TranscriptStep:
+    added, dropped = conversations.added_messages(call)
+    return replace(
+        entry,
+        kind="model",
+        model=call.request.handler.removeprefix(MODEL),
+        result=entry.result if call.request.has_stages else None,
+        input=added,
+        output=call.output,
+        conversation=call.conversation,
+        continues=None if call.earlier is None else call.earlier.id,
+        dropped=dropped,
+        settings=conversations.changed_settings(call),
+    )
+
+
+def _with_answer(entry: TranscriptStep, listed: Listed) -> TranscriptStep:
+    step = listed.step
+    finish_reason = step.spend.finish_reason if step.spend else None
+    output = answer_messages(entry.result, finish_reason) if step.state == "succeeded" else []
+    return replace(entry, kind="model", output=output, result=None)
+
+
+def _returned_by_tool(result: Any) -> Any:
+    """Return a tool's own result from the record that Pydantic AI makes of it."""
+    match result:
+        case {"kind": "tool_content_result" | "tool_return", "result": returned}:
+            return returned
+    return result
