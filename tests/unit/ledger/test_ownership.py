@@ -210,6 +210,11 @@ def _record_from_container(path: Path, container: dict[str, str]) -> Holder:
     return holder
 
 
+def test_a_holder_of_a_release_that_recorded_no_container_is_local():
+    holder = msgspec.structs.replace(current_holder("owner", "earlier", 1), pid_namespace="")
+    assert holder.is_local()
+
+
 @pytest.mark.parametrize("container", CONTAINERS)
 def test_a_holder_in_another_container_counts_only_while_it_has_the_lock(tmp_path, container):
     path = tmp_path / "lock"

@@ -77,6 +77,13 @@ async def test_a_server_that_stops_sending_finish_reasons_does_not_fail_for_good
     assert isinstance(outcome, ConnectionDropped) != is_accepted
 
 
+async def test_cuts_between_whole_streams_never_add_up_to_a_changed_server(service):
+    whole = events(piece("stop"), "[DONE]")
+    cut = events(piece(), "[DONE]")
+    earlier = [events(piece("stop"), COUNTS, "[DONE]"), *[cut] * 19, whole]
+    assert isinstance(await last_outcome(service, *earlier, cut, cut), ConnectionDropped)
+
+
 async def test_a_single_choice_may_have_several_indexes_and_go_on_after_its_finish_reason(service):
     reply = events(piece(index=0), piece("stop", index=1), piece(index=2), "[DONE]")
     assert (await last_outcome(service, reply, reply)).finish_reason == "stop"
