@@ -8,6 +8,8 @@ from contextvars import Context
 from functools import lru_cache
 from typing import Any, Final
 
+from wsaios.engines.local.slot_release import CALL
+
 _SCANS_PER_S: Final = 20
 
 
@@ -34,15 +36,9 @@ def _calls_with_timers(loop: asyncio.AbstractEventLoop, _period: int) -> frozens
     for timer in _timers(loop):
         parts = gc.get_referents(timer)
         if any(callable(part) and not isinstance(part, type) and _is_of_asyncio(part) for part in parts):
-            call_ids.update(id(call) for part in parts if isinstance(part, Context) for call in _calls_in(part))
+            lanes_and_calls = (part.get(CALL) for part in parts if isinstance(part, Context))
+            call_ids.update(id(call) for _, call in filter(None, lanes_and_calls))
     return frozenset(call_ids)
-
-
-def _calls_in(context: Context) -> Iterator[object]:
-    """Yield the second value of each pair in a context. One of them is the call in `slot_release.CALL`."""
-    for value in context.values():
-        if isinstance(value, tuple) and value[1:]:
-            yield value[1]
 
 
 def _timers(loop: asyncio.AbstractEventLoop) -> Iterator[Any]:
