@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 from pydantic import BaseModel
 
-from tests.integration.engines.durable.conftest import LIMIT_S
+from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from tests.integration.engines.durable.helpers import has_step, log_reader, twice
 from tests.polling import eventually
 from wsaios import Context, RetryAfter
@@ -239,6 +239,123 @@ async def test_a_new_step_in_an_awaited_task_voids_the_approval(scheduler, chang
 
     with pytest.raises(TaskFailed, match="'new draft' did not precede it"):
         await task.result(LIMIT_S)
+
+
+async def in_own_chain(_context, limit, ask):
+    return await ask(await limit())
+
+
+async def in_gather(context, limit, ask):
+    amount, _ = await asyncio.gather(limit(), context.step("look up", int))
+    return await ask(amount)
+
+
+async def before_a_task(_context, limit, ask):
+    return await asyncio.create_task(ask(await limit()))
+
+
+async def for_each_item(context, limit, ask):
+    answer, _ = await asyncio.gather(in_own_chain(context, limit, ask), context.step("other item", int))
+    return answer
+
+
+async def before_another_step(context, limit, ask):
+    amount = await limit()
+    await context.step("notify", int)
+    return await ask(amount)
+
+
+@pytest.mark.parametrize("shape", [in_own_chain, in_gather, before_a_task, for_each_item, before_another_step])
+async def test_a_removed_step_voids_the_approval_and_one_replay_asks_again(scheduler, shape):
+    clock = count()
+
+    async def function(context, is_new):
+        async def limit():
+            return 500 if is_new else await context.step("limit", int, 50)
+
+        async def ask(amount):
+            return [amount, await context.wait_for("approval", show={"amount": amount, "at": next(clock)})]
+
+        await context.step("load", int)
+        return await shape(context, limit, ask)
+
+    task = await across_a_deploy(scheduler, function)
+    with pytest.raises(TaskFailed, match="'limit' no longer precedes it"):
+        await task.result(LIMIT_S)
+
+    await scheduler.replay(task.id)
+    await suspended(task)
+    await task.signal("approval", "second answer")
+    assert await scheduler.result(task.id, timeout_s=LIMIT_S) == [500, "second answer"]
+
+
+async def test_a_removed_step_voids_the_approval_of_a_regular_function(scheduler):
+    is_new = iter([False, True])
+
+    def refund(context: Context):
+        amount = 500 if next(is_new) else context.blocking.step("limit", int, 50)
+        context.blocking.step("notify", int)
+        context.blocking.wait_for("approval", show=amount)
+        raise RetryAfter(0)
+
+    scheduler.add_handler("refund", refund)
+    task = await scheduler.submit("refund")
+    await task.signal("approval", True)
+
+    with pytest.raises(TaskFailed, match="'limit' no longer precedes it"):
+        await task.result(LIMIT_S)
+
+
+@pytest.mark.parametrize("result, shows_clock", [(1, False), (None, True)])
+async def test_a_removed_step_that_cannot_have_changed_the_values_keeps_the_approval(scheduler, result, shows_clock):
+    clock = count()
+
+    async def function(context, is_new):
+        if not is_new:
+            await context.step("removed", lambda: result)
+        return await context.wait_for("approval", show={"at": next(clock) if shows_clock else 0})
+
+    task = await across_a_deploy(scheduler, function)
+
+    assert await task.result(LIMIT_S) == "first answer"
+
+
+@pytest.mark.parametrize("beside", ["child", "sibling", "parent"])
+async def test_work_beside_a_wait_may_fall_behind_it_after_a_restart(scheduler, beside):
+    clock = count()
+    is_first = iter([True, False])
+
+    async def function(context):
+        is_first_start = next(is_first)
+        drafting = asyncio.Event()
+        uploaded = asyncio.Event()
+        answered = asyncio.Event()
+
+        async def draft():
+            drafting.set()
+            await uploaded.wait()
+
+        async def upload():
+            await (drafting if is_first_start else answered).wait()
+            await context.step("upload", lambda: "url")
+            uploaded.set()
+
+        async def ask():
+            await context.step("draft", draft)
+            await context.wait_for("approval", show={"at": next(clock)})
+            answered.set()
+
+        in_task, inline = (ask, upload) if beside == "parent" else (upload, ask)
+        other = asyncio.create_task(in_task())
+        await (asyncio.create_task(inline()) if beside == "sibling" else inline())
+        await other
+
+    seen = twice(scheduler, function)
+    task = await scheduler.submit("twice")
+    await task.signal("approval", True)
+    await task.result(LIMIT_S)
+
+    assert len(seen) == 2
 
 
 class Refund:
