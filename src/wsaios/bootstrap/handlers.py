@@ -43,6 +43,13 @@ def check_keep_slot(keep_slot: object) -> bool | None:
     return keep_slot
 
 
+def check_clean_up(clean_up: object) -> bool:
+    """Validate and return a handler's `clean_up` option. Raises `InvalidInput`."""
+    if not isinstance(clean_up, bool):
+        raise InvalidInput("clean_up", f"must be True or False, not {clean_up!r:.80}")
+    return clean_up
+
+
 def check_preemptible(preemptible: object, kind: LaneKind | None) -> None:
     """Validate a handler's `preemptible` option.
 

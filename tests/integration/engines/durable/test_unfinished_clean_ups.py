@@ -16,7 +16,7 @@ from tests.integration.engines.durable.helpers import (
     record_of,
 )
 from tests.polling import eventually
-from wsaios import Context, GiveUp, LaneSpec, Scheduler
+from wsaios import Context, GiveUp, LaneSpec, Scheduler, errors
 from wsaios.cli.views import task_fields
 from wsaios.clients import durable
 from wsaios.engines.local.process.lane import ProcessLane
@@ -278,13 +278,13 @@ async def test_a_replay_that_stops_early_names_the_steps_that_it_missed(schedule
     assert effects == ["hold", "charge"]
 
 
-async def cancel_between_steps(scheduler, body):
+async def cancel_between_steps(scheduler, body, **options):
     """Run `body` in a regular function that is cancelled in `work`. Return the task and the steps that have run."""
     effects = []
     working = threading.Event()
     ended = threading.Event()
 
-    @scheduler.handler(**SHORT_BACKOFF)
+    @scheduler.handler(**SHORT_BACKOFF, **options)
     def order(context: Context):
         def step(name):
             context.blocking.step(name, run_step, name)
@@ -661,3 +661,69 @@ async def test_a_failed_clean_up_is_retried_if_the_coroutine_was_only_waiting(sc
     task, tries = await cancel_outside_steps(scheduler, awaits, in_own_task=in_own_task)
     await clean_up_task_of(scheduler, task)
     assert tries == ["free", "free"]
+
+
+@pytest.mark.parametrize("body, expected", [(no_further_step, []), (failure_in_finally, ["failing"])])
+async def test_a_running_function_with_nothing_to_undo_leaves_no_record(scheduler, capfd, body, expected):
+    task, effects = await cancel_between_steps(scheduler, body, clean_up=False)
+    await assert_nothing_follows(scheduler, task)
+    assert effects == expected
+    assert "clean-up" not in capfd.readouterr().err
+
+
+@pytest.mark.usefixtures("no_parking")
+async def test_a_suspended_function_with_nothing_to_undo_gets_no_clean_up_task_but_its_child_does(scheduler):
+    @scheduler.handler()
+    async def book(context: Context):
+        try:
+            await context.wait_for("paid")
+        finally:
+            await context.step("free", int)
+
+    @scheduler.handler(clean_up=False)
+    async def trip(context: Context):
+        await context.call("flight", "book")
+
+    async def both_are_suspended():
+        return len(await scheduler.tasks(["pending"])) == 2
+
+    task = await scheduler.submit("trip", order_key="seat")
+    await eventually(both_are_suspended)
+    await task.cancel()
+    scheduler.add_handler("next", lambda: None)
+    await (await scheduler.submit("next", order_key="seat")).result(LIMIT_S)
+    assert [status.handler for status in await scheduler.tasks() if status.cleans_up] == ["book"]
+
+
+async def test_clean_up_must_be_a_boolean(scheduler):
+    with pytest.raises(errors.InvalidInput, match="clean_up: must be True or False"):
+        scheduler.add_handler("book", print, clean_up="no")
+
+
+@pytest.mark.parametrize("repeats, expected", [(False, ["free"]), (True, ["free", "free"])])
+async def test_a_cancellation_during_a_step_in_finally_cancels_that_step(scheduler, repeats, expected):
+    effects = []
+
+    async def free():
+        effects.append("free")
+        if len(effects) == 1:
+            await asyncio.Event().wait()
+
+    @scheduler.handler()
+    async def book(context: Context):
+        try:
+            try:
+                await context.step("hold", int)
+            finally:
+                await context.step("free", free)
+                await context.step("notify", effects.append, "notify")
+        except asyncio.CancelledError:
+            if repeats:
+                await context.step("free", free)
+            raise
+
+    task = await scheduler.submit("book", order_key="seat")
+    await eventually(lambda: effects)
+    await task.cancel()
+    await assert_nothing_follows(scheduler, task)
+    assert effects == expected
