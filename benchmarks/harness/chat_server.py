@@ -1,6 +1,7 @@
 """A chat endpoint on 127.0.0.1 that answers every request after a fixed delay, at little cost in CPU time.
 
-A streamed answer has the request's ``max_tokens`` tokens, each after that delay.
+A streamed answer has the request's ``max_tokens`` tokens, each after that delay. A request that offers the tool
+``look_up`` gets a call of it, unless it has a tool's result already.
 """
 
 import asyncio
@@ -18,20 +19,24 @@ from benchmarks.harness.loops import run
 from benchmarks.harness.processes import exit_with_parent
 
 ANSWER: Final = "positive"
-_BODY: Final = json.dumps(
-    {
+
+
+def _response(message: dict[str, object], finish_reason: str) -> bytes:
+    completion = {
         "id": "chatcmpl-0",
         "object": "chat.completion",
         "created": 0,
         "model": "gpt-4o-mini",
-        "choices": [{"index": 0, "message": {"role": "assistant", "content": ANSWER}, "finish_reason": "stop"}],
+        "choices": [{"index": 0, "message": {"role": "assistant", **message}, "finish_reason": finish_reason}],
         "usage": {"prompt_tokens": 20, "completion_tokens": 1, "total_tokens": 21},
     }
-).encode()
-_RESPONSE: Final = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%b" % (
-    len(_BODY),
-    _BODY,
-)
+    body = json.dumps(completion).encode()
+    return b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%b" % (len(body), body)
+
+
+_RESPONSE: Final = _response({"content": ANSWER}, "stop")
+_CALL: Final = {"id": "call_0", "type": "function", "function": {"name": "look_up", "arguments": '{"order": "A17"}'}}
+_TOOL_CALL_RESPONSE: Final = _response({"content": None, "tool_calls": [_CALL]}, "tool_calls")
 TOKEN: Final = " word"  # noqa: S105  # a piece of an answer
 TIMESTAMPS: Final = "timestamps"
 """The name of a model whose tokens are the monotonic times at which they were sent."""
@@ -84,7 +89,8 @@ class _Connection(asyncio.Protocol):
                 self._sends_times = request.get("model") == TIMESTAMPS
                 self._stream(loop.time(), 0, request["max_tokens"])
             else:
-                loop.call_later(self._latency_s, self._answer)
+                calls_tool = b'"look_up"' in body and b'"tool_call_id"' not in body
+                loop.call_later(self._latency_s, self._answer, _TOOL_CALL_RESPONSE if calls_tool else _RESPONSE)
 
     def _stream(self, begun_s: float, sent: int, tokens: int) -> None:
         if self._transport.is_closing():
@@ -101,9 +107,9 @@ class _Connection(asyncio.Protocol):
             last = _event({}, "stop", usage={"prompt_tokens": 20, "completion_tokens": tokens})
             self._transport.write(last + _http_chunk(b"data: [DONE]\n\n") + _http_chunk(b""))
 
-    def _answer(self) -> None:
+    def _answer(self, response: bytes) -> None:
         if not self._transport.is_closing():
-            self._transport.write(_RESPONSE)
+            self._transport.write(response)
 
 
 async def _serve(latency_s: float) -> None:
