@@ -26,6 +26,7 @@ from tests.acceptance.docs.documents import (
 )
 from tests.acceptance.docs.following import commands, difference, follow
 from tests.acceptance.docs.invoices import read_invoice
+from tests.acceptance.docs.recipes import judge_or_write
 from tests.acceptance.docs.themes import find_themes
 from tests.acceptance.model_service import model_service
 from tests.integration.weights import required_weights
@@ -55,7 +56,9 @@ def test_following_a_document_prints_what_it_says(
         required_model(SMOL)
     followed = 0
     with model_service(refuses=3) as service:
-        service.script = lambda request: enforce_rules(request) or read_invoice(request) or find_themes(request)
+        service.script = lambda request: (
+            enforce_rules(request) or read_invoice(request) or find_themes(request) or judge_or_write(request)
+        )
         for variable, value in service.environment.items():
             monkeypatch.setenv(variable, value)
         for outcome in follow(blocks(document), tmp_path):
