@@ -10,6 +10,7 @@ from wsaios.config.convert import check_table, check_variable, convert, key_path
 from wsaios.definitions.limits import rate_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.limit import EACH, MAX_AMOUNT, TASKS, Limit, Rate
+from wsaios.kernel.quota import units_of
 from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN, TENANT_NAME
 from wsaios.kernel.usage import Cap
 
@@ -91,6 +92,12 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
     retry: bool | None = None
 
     @property
+    def cap(self) -> Cap:
+        """Its tokens and cost, with their period even if it limits neither."""
+        period = self.period or "month"
+        return Cap.of(self.tokens, self.cost, period) or Cap(period=period)
+
+    @property
     def allows_retry(self) -> bool:
         """The value of `retry`, or its default for the period."""
         return self.period == "day" if self.retry is None else self.retry
@@ -123,7 +130,7 @@ class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def caps(self) -> dict[str, Cap | None]:
         """Return the scheduler's caps that enforce the quotas on tokens and cost; empty if there are none."""
-        caps = {name: Cap.of(quota.tokens, quota.cost, quota.period or "month") for name, quota in self.quotas.items()}
+        caps = {name: quota.cap if units_of(quota.cap) else None for name, quota in self.quotas.items()}
         return caps if any(caps.values()) else {}
 
 

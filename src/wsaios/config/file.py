@@ -30,6 +30,7 @@ from wsaios.config.traces import TracesConfig, traces_config
 from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.limit import Limit
+from wsaios.kernel.quota import ConfiguredQuota, units_of
 
 FILE_NAME: Final = "wsaios.toml"
 
@@ -69,6 +70,17 @@ class Config(msgspec.Struct, frozen=True):
     def own_prices(self) -> list[Price | None]:
         """The prices of ``[prices]`` and of the models."""
         return [*self.prices.values(), *(model.price for model in self.models.values())]
+
+    @property
+    def file_quotas(self) -> dict[str, ConfiguredQuota]:
+        """The quotas on tokens and cost, by tenant or ``*``, each with the units that its own table sets."""
+        tables = self.document.get("access", {}).get("quotas", {})
+        return {
+            tenant: ConfiguredQuota(
+                quota.cap, tuple(unit for unit in units_of(quota.cap) if unit in tables.get(tenant, ()))
+            )
+            for tenant, quota in self.access.quotas.items()
+        }
 
     @property
     def file(self) -> Path:

@@ -1,5 +1,6 @@
 """The list of what needs an operator, which ``wsaios doctor`` and the dashboard's overview both show."""
 
+import shlex
 from typing import Final, Literal
 
 import msgspec
@@ -33,12 +34,18 @@ class AttentionItem(msgspec.Struct, frozen=True):
 
 
 class SpentQuota(msgspec.Struct, frozen=True):
-    """A tenant's quota that is used up. `until_us` is the end of its period, or None if it has no period."""
+    """A tenant's quota that is used up.
+
+    Attributes:
+        until_us: The end of its period, or None if it has no period.
+        stored: The units that come from ``set_quota``.
+    """
 
     tenant: str
     quota: Cap
     unit: Literal["tokens", "cost"]
     until_us: int | None
+    stored: tuple[str, ...] = ()
 
     @property
     def what(self) -> str:
@@ -59,6 +66,11 @@ class SpentQuota(msgspec.Struct, frozen=True):
     @property
     def remedy(self) -> str:
         """How to let the tenant's work continue before the quota resets."""
+        if self.unit in self.stored:
+            # The command replaces the whole stored quota, so it names each unit.
+            amounts = [word for unit in self.stored for word in (f"--{unit}", "NUMBER")]
+            tenant = ["--", self.tenant] if self.tenant.startswith("-") else [self.tenant]
+            return f"raise the tenant's quota with `{shlex.join(['wsaios', 'limit', 'set-quota', *amounts, *tenant])}`"
         return f"{RAISE_QUOTA}, and run `wsaios config apply`"
 
     def has_reset(self, now_us: int) -> bool:

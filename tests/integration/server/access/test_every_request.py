@@ -25,7 +25,7 @@ LOWEST_ROLES = {
         FollowEnd FollowNext FollowOpen GetUsage GoalCycles HistoryOf LimitBy ListAttention ListBatches ListGoals
         ListPublished ListRuns ListTasks ListTriggers ListWaits OrderBy OverviewOf PreviewRetry PublishedOf
         ReadTexts ResultOf RunDefinition RunEnd RunResult RunStatus RunStepItems RunSteps SearchRuns
-        StatusOf TaskSteps WhyOf ListUnfinishedCleanUps
+        StatusOf TaskSteps WhyOf ListUnfinishedCleanUps GetQuota
     """,
     "submitter": """
         ActOn AnsweredRequests ArgumentsOf BatchAbort BatchDefinitionOf BatchFind BatchLookUp BatchOpen
@@ -39,6 +39,7 @@ LOWEST_ROLES = {
     """,
     "admin": """
         CallComponent DrainWorker ListAlerts ListConfigVersions ListWorkers RolloutOf StartRollout StateHistory
+        SetQuota
     """,
     "never": """
         ApplyConfig AskForLedger AwaitStep BatchRelease FollowBatch FollowRun GetRecords InterruptWork
@@ -119,6 +120,9 @@ OFFERED = [name for name, kind in REQUESTS.items() if RULES[kind] is not NEVER]
 
 
 def _id_fields(name):
+    if name in GLOBAL:
+        # It is denied to a tenant whatever it names.
+        return []
     listed = OTHER_ID_FIELDS.get(name, [])
     usual = ID_FIELDS.intersection(REQUESTS[name].__struct_fields__) - dict(listed).keys()
     return [(field, field) for field in sorted(usual)] + listed

@@ -1,15 +1,14 @@
 """Record and log the quotas that tenants have used up."""
 
-from collections.abc import Callable
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
 from wsaios.kernel.attention import SPENT_QUOTAS, SpentQuota
 from wsaios.kernel.ports.ledger import QueryResult, RecordsBetween
 from wsaios.kernel.record import RecordChange
-from wsaios.kernel.usage import Cap
 from wsaios.scheduler.core.dispatch.cap_account import CapAccount
+from wsaios.scheduler.core.dispatch.tenant_caps import TenantCaps
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MAX_RECORDS: Final = 1_000_000
@@ -23,9 +22,9 @@ class SpentQuotas:
     They are stored so that a restart does not log them again, and so that they show while no scheduler is running.
     """
 
-    def __init__(self, table: TaskTable, quota_of: Callable[[str], Cap | None]) -> None:
+    def __init__(self, table: TaskTable, quotas: TenantCaps) -> None:
         self._table = table
-        self._quota_of = quota_of
+        self._quotas = quotas
         self._by_tenant: dict[str, SpentQuota] = {}
         self._has_asked = False
 
@@ -46,13 +45,20 @@ class SpentQuotas:
             self._has_asked = True
             self._table.ask(spent_quotas_query(self._table.now_us), self._loaded)
 
+    def quota_stored(self, tenant: str) -> None:
+        """Forget a tenant's spent quota unless that is known to be the same, even if the records were never loaded."""
+        spent = self._by_tenant.get(tenant)
+        if spent is None or self._is_outdated(spent):
+            self._forget(tenant)
+
     def check(self, tenant: str, account: CapAccount) -> None:
         """Record and log a tenant's quota if its account has reached it, unless that is already known."""
-        quota = self._quota_of(tenant)
+        quota = self._quotas.of(tenant)
         if quota is None or account.spent is None or not quota.reached(account.spent):
             return
         has_no_tokens = quota.tokens is not None and account.spent.tokens >= quota.tokens
-        spent = SpentQuota(tenant, quota, "tokens" if has_no_tokens else "cost", account.until_us)
+        unit: Literal["tokens", "cost"] = "tokens" if has_no_tokens else "cost"
+        spent = SpentQuota(tenant, quota, unit, account.until_us, self._quotas.stored_units(tenant))
         if self.of(tenant, self._table.now_us) is not None or spent.has_reset(self._table.now_us):
             return
         self._by_tenant[tenant] = spent
@@ -72,9 +78,15 @@ class SpentQuotas:
 
     def _forget_outdated(self) -> None:
         for tenant, spent in list(self._by_tenant.items()):
-            if spent.quota != self._quota_of(tenant):
-                del self._by_tenant[tenant]
-                self._table.commit.records.append(RecordChange(SPENT_QUOTAS, tenant, None))
+            if self._is_outdated(spent):
+                self._forget(tenant)
+
+    def _is_outdated(self, spent: SpentQuota) -> bool:
+        return spent.quota != self._quotas.of(spent.tenant) or spent.stored != self._quotas.stored_units(spent.tenant)
+
+    def _forget(self, tenant: str) -> None:
+        self._by_tenant.pop(tenant, None)
+        self._table.commit.records.append(RecordChange(SPENT_QUOTAS, tenant, None))
 
 
 def spent_quotas_query(now_us: int) -> RecordsBetween:

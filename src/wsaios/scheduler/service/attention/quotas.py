@@ -32,6 +32,8 @@ def quota_items(
             remedy = "ask the service's operator to raise the quota; `wsaios usage` shows what was used"
         elif has_scheduler:
             remedy = spent.remedy
+        elif spent.unit in spent.stored:
+            remedy = f"{spent.remedy}, and start a scheduler with `{START_COMMAND}`"
         else:
             remedy = f"{RAISE_QUOTA}, and start a scheduler with `{START_COMMAND}`"
         yield AttentionItem("quota", what, remedy, spent.tenant)

@@ -32,7 +32,7 @@ async def usage_rows(records: RecordService, request: requests.GetUsage) -> list
     for name in by:
         if name not in GROUPS:
             raise InvalidInput("by", f"must be one of {', '.join(GROUPS)}, not {name!r:.80}")
-    first_day = 0 if request.since is None else max(0, (request.since - _EPOCH).days)
+    first_day = _day_number(request.since)
     collection = BY_BATCH if request.batch or "batch" in by else BY_TENANT
     # The keys of a collection start with the tenant or the batch, so only those of one owner need to be read.
     owner = tenant if collection == BY_TENANT else (request.batch or None)
@@ -50,6 +50,16 @@ async def usage_rows(records: RecordService, request: requests.GetUsage) -> list
 async def batch_spend(records: RecordService, batch: int) -> Spend:
     """Return what a batch has used."""
     return sum([subtotal.spend async for subtotal in _subtotals(records, BY_BATCH, batch, 0)], NOTHING)
+
+
+async def tenant_spend(records: RecordService, tenant: str, since: date | None) -> Spend:
+    """Return what a tenant has used from this UTC day on, or ever."""
+    subtotals = _subtotals(records, BY_TENANT, tenant, _day_number(since))
+    return sum([subtotal.spend async for subtotal in subtotals], NOTHING)
+
+
+def _day_number(day: date | None) -> int:
+    return 0 if day is None else max(0, (day - _EPOCH).days)
 
 
 async def _subtotals(
