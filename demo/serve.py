@@ -1,8 +1,9 @@
-"""Serve the dashboard with live work: tasks, batches, schedules, workflows, a site and an alert. Ctrl-C deletes it all.
+"""Serve the dashboard with live work: tasks, batches, an agent, schedules, workflows, a site and an alert.
 
 The models are no language models. `simulated` waits a moment, answers in capitals and sometimes fails. `keywords`
 labels the invented support tickets of tickets.csv by a few words.
 The site is that of docs/tutorials/pursue-a-goal.md. Its ranks are simulated too, and come ten seconds after each page.
+Ctrl-C deletes it all.
 """
 
 # ruff: noqa: S311  # the randomness only varies the simulated work
@@ -21,6 +22,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import httpx
+from agent import TICKET, ScriptedModel, support
 
 from wsaios import Context, Limit, ModelInput, ModelOutput, Scheduler
 from wsaios.server import run
@@ -200,9 +202,11 @@ async def main(folder: str, port: int) -> None:
     # The tracebacks of the simulated failures would scroll the address and the key out of view.
     logging.getLogger("wsaios.tasks").setLevel(logging.CRITICAL)
     key = os.environ.setdefault("WSAIOS_API_KEY", secrets.token_urlsafe(32))
-    scheduler = Scheduler(f"sqlite:///{folder}/demo.db")
+    scheduler = Scheduler(f"sqlite:///{folder}/demo.db", keep_requests=True)
     scheduler.add_handler("fetch_page", fetch_page, max_attempts=1)
     scheduler.add_handler("reply_to_customer", reply_to_customer)
+    scheduler.add_handler("support", support)
+    scheduler.add_model("scripted", ScriptedModel, price=PRICE)
     scheduler.add_model("simulated", SimulatedModel, batch_size=1, running=4, price=PRICE)
     scheduler.add_model("keywords", KeywordModel, price=PRICE)
     add_site(scheduler)
@@ -213,8 +217,10 @@ async def main(folder: str, port: int) -> None:
     async def started() -> None:
         await add_schedules(scheduler)
         batch = await label_tickets(listener.address, key)
+        agent_run = await scheduler.submit("support", {"ticket": TICKET}, priority=10)
         work.append(asyncio.create_task(submit_work(scheduler)))
         print(f"Open {listener.address}/ui/ and sign in with {key}")
+        print(f"An agent that is about to refund too much: {listener.address}/ui/#/tasks/{agent_run.id}")
         print(f"A labelled batch, with its accuracy: {listener.address}/ui/#/batches/{batch}?view=accuracy")
         print("Under “Schedules”, run a job now. Under “Workflows”, start one.")
         print("Under “Goals”, watch a site learn from simulated ranks.")

@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from tests.integration.server.service.helpers import finished, ok
+from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
 
 pytestmark = pytest.mark.slow
@@ -31,9 +32,15 @@ def demo():
             process.terminate()
 
 
-def test_the_demo_has_schedules_a_workflow_to_start_and_a_graded_batch(demo):
+def test_the_demo_has_schedules_a_workflow_an_agent_and_a_graded_batch(demo):
     http, batch = demo
     assert {trigger["state"] for trigger in ok(http.get("/triggers"))["items"]} == {"active", "paused"}
     ok(http.post("/runs", json={"workflow": "publish-article", "input": {"page": 7}}), 201)
     assert finished(http, f"/batches/{batch}")["ended"] == {"succeeded": 40}
     assert 0.8 < ok(http.get(f"/batches/{batch}/summary"))["accuracy"]["share"] < 1
+    (agent,) = ok(http.get("/tasks", params={"handler": "support"}))["items"]
+    path = f"/tasks/{agent['id']}"
+    entries = until(lambda: ok(http.get(f"{path}/transcript"))["items"], lambda items: items and items[-1]["event"])
+    assert [message["role"] for message in entries[0]["input"]] == ["system", "user"]
+    ok(http.post(f"{path}/signal", json={"event": entries[-1]["event"], "data": True}))
+    assert "Refunded 4200 euros" in finished(http, path)["result"]
