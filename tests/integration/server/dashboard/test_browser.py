@@ -838,12 +838,14 @@ def test_a_task_shows_its_arguments_steps_family_and_log(served, page):
     shows_state(page, "succeeded")
     expect(card(page, "Log")).to_contain_text(f"asking for approval order={HTML}")
     expect(card(page, "Log")).to_contain_text("shop: the answer was {'approved': False}")
-    step = card(page, "Steps").locator("tbody tr").first
+    press(page, "Raw steps")
+    steps = card(page, "Transcript")
+    step = steps.locator("tbody tr").first
     expect(step).to_contain_text("0.25")
-    expect(card(page, "Steps")).to_contain_text("Sent by")
+    expect(steps).to_contain_text("Sent by")
     # An agent's steps have long names, which must not push the results out of sight.
     step.locator("td").first.evaluate("cell => cell.append('_toolset'.repeat(12))")
-    assert card(page, "Steps").locator(".scroll").evaluate("box => box.scrollWidth <= box.clientWidth")
+    assert steps.locator(".scroll").evaluate("box => box.scrollWidth <= box.clientWidth")
     assert page.locator("main :is(img, script)").count() == 0
     step.get_by_role("link").click()
     expect(card(page, "Arguments")).to_contain_text("not kept")

@@ -63,7 +63,7 @@ export async function readEvents(path, signal, onEvent) {
  * Draw a task, a batch or a run whenever its stream reports a change, and every few seconds for what the stream leaves
  * out, such as the place in a queue. `draw` returns true when the work has finished.
  */
-export function follow(path, signal, draw) {
+export function follow(path, signal, draw, everyMs = 5000) {
   let stream = null;
   let wake = () => {};
   return repeat(signal, async (recovered) => {
@@ -79,7 +79,7 @@ export function follow(path, signal, draw) {
       .finally(() => (stream = null));
     await Promise.all([
       sleep(Math.max(250, tookMs * 2)),
-      Promise.race([changed, sleep(Math.max(5000, tookMs * PAUSE_FACTOR))]),
+      Promise.race([changed, sleep(Math.max(everyMs, tookMs * PAUSE_FACTOR))]),
     ]);
     return false;
   });

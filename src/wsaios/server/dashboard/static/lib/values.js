@@ -5,7 +5,7 @@ import { shortened, text } from "./format.js";
 const MAX_CHARS = 100_000;
 const MAX_FIELDS = 50;
 
-const isObject = (value) =>
+export const isObject = (value) =>
   value !== null && typeof value === "object" && !Array.isArray(value) && !JSON.isRawJSON?.(value);
 const block = (value) => h("pre", {}, shortened(text(value, 2), MAX_CHARS));
 

@@ -5,8 +5,8 @@ import { t } from "../lib/language.js";
 import { errorText, serverText } from "../lib/messages.js";
 import { card } from "../lib/widgets.js";
 import { CLEAN_UPS_PAGE } from "./clean_ups.js";
-import { tasksInState } from "./tasks.js";
 import { workLink } from "./task_details.js";
+import { tasksInState } from "./tasks.js";
 
 const WORK_ID = /\b((?:task|batch|run)_[0-9a-z]+)\b/;
 

@@ -48,20 +48,21 @@ function outcome(step) {
   return step.result !== null && h("div", { class: "clipped" }, shortened(text(step.result), 5000));
 }
 
+export const stepTable = (steps) =>
+  table(steps, [
+    [t("Step"), (step) => step.name, "name"],
+    [t("Kind"), (step) => step.kind, "id"],
+    [t("State"), (step) => badge(step.state)],
+    [t("Started"), (step) => moment(step.started_at)],
+    [t("Duration"), (step) => duration(secondsBetween(step.started_at, step.ended_at)), "number"],
+    ...(steps.some((step) => step.usage) ? [[t("Cost"), (step) => step.usage && cost(step.usage), "number"]] : []),
+    [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step)), sender(step)], "text"],
+  ]);
+
+/** Show the steps to a key that may not read the transcript. */
 export const stepsCard = (steps) =>
   steps.length > 0 &&
-  card(
-    t("Steps"),
-    table(steps, [
-      [t("Step"), (step) => step.name, "name"],
-      [t("Kind"), (step) => step.kind, "id"],
-      [t("State"), (step) => badge(step.state)],
-      [t("Started"), (step) => moment(step.started_at)],
-      [t("Duration"), (step) => duration(secondsBetween(step.started_at, step.ended_at)), "number"],
-      ...(steps.some((step) => step.usage) ? [[t("Cost"), (step) => step.usage && cost(step.usage), "number"]] : []),
-      [t("Result"), (step) => [workLink(step.child), h("div", {}, outcome(step)), sender(step)], "text"],
-    ]),
-  );
+  card(t("Steps"), stepTable(steps), note(t("The transcript needs a key with the role submitter.")));
 
 function sender(step) {
   return step.sent_by ? h("div", {}, t("Sent by {0}", step.sent_by)) : null;

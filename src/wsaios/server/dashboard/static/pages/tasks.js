@@ -18,6 +18,7 @@ import {
   empty,
   facts,
   failureCard,
+  folded,
   heading,
   itemHeading,
   link,
@@ -28,6 +29,7 @@ import { cleanUpList } from "./clean_ups.js";
 import { argumentsCard, cleanUpCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 import { replayButton } from "./task_replay.js";
 import { liveText } from "./task_text.js";
+import { transcriptCard } from "./transcript/card.js";
 
 const STATES = [
   "pending",
@@ -41,6 +43,8 @@ const STATES = [
   "expired",
   "lost",
 ];
+const FOLLOW_MS = 2000;
+const UNFOLDED_CHANGES = 12;
 const SEARCHES = ["name", "handler", "batch", "argument"];
 const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_at));
 
@@ -132,56 +136,71 @@ const taskFacts = (task, batch) =>
     [t("Finish reason"), task.finish_reason],
   );
 
+function historyCard(history) {
+  const changes = table(history, [
+    [t("Time"), (change) => moment(change.at)],
+    [t("State"), (change) => badge(change.to_state)],
+    [t("Details"), (change) => serverText(change.reason), "text"],
+  ]);
+  return card(t("History"), history.length > UNFOLDED_CHANGES ? folded(t("Show all changes"), changes) : changes);
+}
+
+/** Return a task's steps and what it waits for, as a key that may not read its transcript sees them. */
+async function stepsAndWaits(task) {
+  const steps = await items(`/tasks/${task.id}/steps`);
+  const isWaiting = steps.some((step) => step.kind === "wait_for" && step.state === "waiting");
+  return { steps, waits: isWaiting ? await items("/waits", { task: task.id }) : [] };
+}
+
 export function taskPage({ root, id, signal }) {
   const path = `/tasks/${id}`;
-  const [top, approvals, rest] = [h("div"), inbox(), h("div")];
+  const top = h("div");
+  const outcome = h("div");
+  const rest = h("div");
+  const approvals = inbox();
   const live = liveText(path, signal);
+  const transcript = transcriptCard(id, signal);
   let wasUnfinished = false;
   let asked = null;
   let batch = null;
-  return follow(path, signal, async () => {
+
+  async function draw() {
     const task = await get(path);
     // The batch only chooses a label, so the task is shown even if it cannot be read.
     if (task.batch) batch ??= await get(`/batches/${task.batch}`).catch(() => null);
     // Arguments can be large, and change only when the task moves on to another handler.
     if (asked?.handler !== task.handler)
       asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
-    const [history, steps, lines, why] = await Promise.all([
+    const readsTranscript = hasRole("submitter");
+    const [history, { steps, waits }, lines, why] = await Promise.all([
       items(`${path}/history`),
-      items(`${path}/steps`),
+      readsTranscript ? { steps: [], waits: [] } : stepsAndWaits(task),
       ifAllowed(items(`${path}/logs`)),
       !task.ended_at && get(`${path}/why`),
     ]);
-    const waiting = steps.some((step) => step.kind === "wait_for" && step.state === "waiting");
-    const waits = waiting ? await items("/waits", { task: task.id }) : [];
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at
       ? task.replayable && action(t("Replay"), `${path}/replay`)
       : controls(path, task.state === "paused");
-    if (!root.childElementCount) root.append(top, approvals.element, live.element, rest);
+    if (!root.childElementCount)
+      root.append(top, transcript.notice, approvals.element, live.element, outcome, transcript.element, rest);
     // A task that had ended before the page was opened has its result instead.
     wasUnfinished ||= !task.ended_at;
     if (wasUnfinished) live.connect();
     update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task, batch)));
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
     update(
-      rest,
+      outcome,
       why && why.waits_for !== "event" && whyCard(why),
       cleanUpCard(task.unfinished_clean_up),
       argumentsCard(asked.answer),
       succeeded && card(t("Result"), h("pre", {}, shortened(text(task.result, 2), 100_000))),
       failureCard(task.failure),
-      stepsCard(steps),
-      logCard(lines),
-      card(
-        t("History"),
-        table(history, [
-          [t("Time"), (change) => moment(change.at)],
-          [t("State"), (change) => badge(change.to_state)],
-          [t("Details"), (change) => serverText(change.reason), "text"],
-        ]),
-      ),
     );
+    update(rest, stepsCard(steps), logCard(lines), historyCard(history));
+    if (readsTranscript) await transcript.refresh(task);
     return Boolean(task.ended_at);
-  });
+  }
+
+  return follow(path, signal, draw, FOLLOW_MS);
 }
