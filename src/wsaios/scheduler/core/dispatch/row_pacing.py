@@ -13,7 +13,7 @@ from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import ExpectModelCalls
 from wsaios.kernel.stage import queue_of
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import MODEL, Batch, Task
+from wsaios.kernel.task import MODEL, Batch, Flag, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -32,8 +32,8 @@ class _Pace(msgspec.Struct):
     """The pacing of one batch. It is only in memory, and a new scheduler begins again with `FIRST_LIMIT`.
 
     Attributes:
-        limit: The most rows in slots and waiting calls together, unless a model has stalled.
-        has_called: A model call below the batch has been seen.
+        limit: The most working rows and waiting calls together, unless a model has stalled.
+        has_called: A model call below the batch has waited, or a model has been loaded for one.
         room_since_us: Since when rows have been held although few calls wait; None if that is not so.
         oldest_call: The smallest id of a call at the front of a window.
         oldest_since_us, ended_before: The time, and the number of finished rows, when it became that call.
@@ -48,7 +48,7 @@ class _Pace(msgspec.Struct):
 
 
 class RowPacing:
-    """Bounds the sum of a batch's rows that have a slot, and its model calls that wait to start.
+    """Bounds the sum of a batch's rows that are working, and its model calls that wait to start.
 
     This needs no knowledge of what limits a model. Rows are never held for good, whatever they wait for: the bound
     doubles while the models have room, and it rises steadily while one of them is stalled.
@@ -96,23 +96,22 @@ class RowPacing:
 
     def _room(self, batch: Batch, window: ShardWindow) -> int:
         """Return how many new rows may start. If none may, note when to check again."""
-        slots = self._executor.slots
+        lane_slots = self._executor.slots.slots(window.lane)
         now_us = self._table.now_us
         pace = self._pace_of(batch)
         calls = self._windows_of_calls(batch) if "started_work" in batch.meta else []
-        pace.has_called |= bool(calls)
-        is_loading = self._expected is not None and self._expected.loading and not pace.has_called
-        if not (pace.has_called or is_loading) and (self._expected is None or pace.limit > slots.slots(window.lane)):
+        is_loading = self._expected is not None and self._expected.loading
+        pace.has_called |= bool(calls) or is_loading
+        if not pace.has_called and (self._expected is None or pace.limit > lane_slots):
             return MANY
-        # The rows that wait for the first model to load have neither a slot nor a call, so they can't be counted.
-        waiting = MANY if is_loading else sum(map(self._count_calls, calls))
-        if waiting > pace.limit // 4:
+        waiting = sum(map(self._count_calls, calls))
+        is_busy = is_loading or waiting > pace.limit // 4
+        if is_busy:
             pace.room_since_us = None
-        in_slots = sum(shard.id == window.shard.id for shard in slots.shards(released=False))
-        room = pace.limit + self._rows_beside_stall(batch, calls) - waiting - in_slots
+        room = pace.limit + self._rows_beside_stall(batch, calls) - waiting - self._count_working_rows(window)
         if room > 0:
             return room
-        if waiting > pace.limit // 4:
+        if is_busy:
             self.check_at_us[window.shard.id] = now_us + STALL_US
             return 0
         pace.room_since_us = pace.room_since_us or now_us
@@ -136,6 +135,17 @@ class RowPacing:
         accounts_of = self._table.lineages.accounts_of
         windows = self._executor.model_windows.values()
         return [window for window in windows if window.position() and account in accounts_of(window.shard)]
+
+    def _count_working_rows(self, window: ShardWindow) -> int:
+        """Return how many rows have a slot, or have released it for a first call that is not queued yet."""
+        slots = self._executor.slots
+        count = 0
+        for task_id, fence in slots:
+            call = slots.reservation((task_id, fence))
+            row = self._table.tasks.get(task_id)
+            if call is not None and row is not None and row.shard == window.shard.id:
+                count += not (call.released_for and row.body.flags & Flag.STARTED_WORK)
+        return count
 
     def _count_calls(self, window: ShardWindow) -> int:
         """Return how many calls wait in a window. The tasks of a micro-batch count as one."""

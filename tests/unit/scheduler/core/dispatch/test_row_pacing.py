@@ -20,8 +20,7 @@ STALLED = "model/stalled"
 RUNNING = 8
 SLOTS = 300
 TICK_US = 10_000
-MOST_IN_PROGRESS = 2 * FIRST_LIMIT + 3 * RUNNING
-"""A row releases its slot one step before its call is queued, so a second group of rows may start in between."""
+MOST_IN_PROGRESS = FIRST_LIMIT + 5 * RUNNING
 
 
 class Rows(Rig):
