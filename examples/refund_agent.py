@@ -97,9 +97,9 @@ async def waiting_approval(task: Task) -> TaskStep | None:
 
 async def main(*, approved: bool | None) -> None:
     """Submit the ticket or find its task again, and pass on the decision if there is one."""
-    scheduler = Scheduler("sqlite:///refunds.db")
+    scheduler = Scheduler("sqlite:///refunds.db", keep_requests=True)
     scheduler.add_model("chat", ScriptedModel)
-    scheduler.add_handler("support", support)
+    scheduler.add_handler("support", support, clean_up=False)
     async with scheduler:
         ticket = {"ticket_id": "T-1042", "question": "Order A17 never came."}
         task = await scheduler.submit("support", ticket, idempotency_key=ticket["ticket_id"])
@@ -109,6 +109,7 @@ async def main(*, approved: bool | None) -> None:
                 print("run this again with --approve or --deny")
                 return
             await task.signal(approval.name, approved)
+        print(f"to read the whole run: wsaios task transcript {task.id} --ledger refunds.db")
         print(await task.result())
 
 

@@ -32,4 +32,5 @@ def test_following_the_guide(tmp_path):
                 event = shown.wait_for("the event '(approve-refund@T-1042:.*)'")[1]
                 output_of(*WSAIOS, "task", "signal", task_id, event, "--data", "true")
                 assert client.result(task_id) == "refunded 40 for A17"
+                assert "Help the customer." in output_of(*WSAIOS, "task", "transcript", task_id).output
     assert len(service.requests) == 2
