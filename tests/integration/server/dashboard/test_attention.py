@@ -120,6 +120,28 @@ def test_a_tenant_sees_its_own_triggers_and_paused_work(served, page, chinese):
 
 
 @pytest.mark.parametrize("chinese", [False, True])
+def test_failed_tasks_are_listed_until_the_suggested_command_has_replayed_them(served, page, chinese):
+    key = served.new_key(unique(), "operator")
+    http = served.client(key)
+    for _ in range(2):
+        latest = submit(http, "second_time", {"name": unique()})
+        assert finished(http, f"/tasks/{latest}")["state"] == "failed"
+    open_page(page, key, "#/", chinese=chinese)
+    failed = entry(page, "failed_tasks")
+    expect(failed).to_contain_text(
+        "有 2 个任务在过去 24 小时内失败" if chinese else "has 2 tasks that failed in the last"
+    )
+    expect(failed).to_contain_text("ValueError: <b>no luck</b>")
+    expect(failed.get_by_role("link").first).to_have_attribute("href", f"#/tasks/{latest}")
+    assert ok(served.client(served.new_key(unique(), "viewer")).get("/attention"))["items"] == []
+    _, *listing = shlex.split(failed.locator("code").first.inner_text())
+    assert latest in run(served, *listing)
+    _, *replay = shlex.split(failed.locator("code").last.inner_text())
+    run(served, *replay)
+    expect(page.locator(".attention-list")).to_have_count(0)
+
+
+@pytest.mark.parametrize("chinese", [False, True])
 def test_a_failed_clean_up_is_listed_until_it_is_replayed(served, page, chinese):
     key = served.new_key(unique(), "operator")
     http = served.client(key)

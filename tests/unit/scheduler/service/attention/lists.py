@@ -2,8 +2,13 @@
 
 from types import SimpleNamespace
 
+import msgspec
+
 from tests.unit.scheduler.core.triggers.alarm import LANGUAGES
+from wsaios.kernel.ports.events import WriteRecords
 from wsaios.kernel.ports.workers import WorkerList
+from wsaios.kernel.record import RecordChange
+from wsaios.kernel.views import Overview
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.attention.service import AttentionService
 from wsaios.scheduler.service.inspection.inspect import Inspector
@@ -12,6 +17,14 @@ from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 async def _call(function, *arguments):
     return function(*arguments)
+
+
+def overview(**fields):
+    return Overview(**{"live": {}, "ended": {}, "size_bytes": 0, "owned": True, "suspects": []} | fields)
+
+
+def store(rig, collection, key, value):
+    rig.step(WriteRecords(None, [RecordChange(collection, key, msgspec.json.encode(value))]))
 
 
 def reads_of(rig):
