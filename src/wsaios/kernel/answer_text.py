@@ -32,12 +32,12 @@ def answer_text(result: bytes) -> str:
             "choices": [{"text": content, "finish_reason": _}, *_]
         }:
             return _text_in(content)
-        case {"output": list(items)} as response if _is_response(response):
+        case {"output": list(items)} as response if is_response(response):
             return "".join(_text_in(message.get("content")) for message in _of_types(items, ("message",)))
     return result.decode()
 
 
-def _is_response(result: dict[str, Any]) -> bool:
+def is_response(result: dict[str, Any]) -> bool:
     """Return whether a result with an ``output`` is from the Responses API, and not a structured answer."""
     if result.get("object") == "response":
         return True

@@ -116,4 +116,5 @@ def piece_key(task: int, name: bytes) -> str:
     return f"{prefix_of(task)}p{name.hex()}"
 
 
+decode_page: Final = msgspec.json.Decoder(TranscriptPage).decode
 decode_request: Final = msgspec.msgpack.Decoder(KeptRequest).decode

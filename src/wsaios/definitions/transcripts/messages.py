@@ -11,13 +11,16 @@ import msgspec
 
 from wsaios.definitions.credentials import CONNECTION_ADVICE, HIDDEN, without_credentials
 from wsaios.kernel import blobs
+from wsaios.kernel.answer_text import is_response
 from wsaios.kernel.transcript import Message, Part
 
 _MODALITIES: Final = ("image", "audio", "video")
 _TOOL_LISTS: Final = frozenset({"tools", "mcp_servers", "data_sources"})
-_OWN_TOOLS: Final = (None, "function", "custom", "namespace")
+_OWN_TOOLS: Final = ("function", "custom", "namespace")
 _NAMING_FIELDS: Final = ("type", "name", "server_label")
 _OPAQUE_FIELDS: Final = frozenset({"cache_control", "encrypted_content"})
+_MAX_ARGUMENT_DEPTH: Final = 50
+"""Deeper arguments stay text, so that a model cannot make its transcript too deep to decode."""
 _BLOB: Final = re.compile(rf"wsaios-blob:({blobs.NAME}):({blobs.MEDIA_TYPE})")
 _SECRET_IN_URL: Final = re.compile(r"(?<=://)[^/?#]*(?=@)|(?<=\?).+")
 
@@ -28,7 +31,7 @@ def messages_of(item: Any) -> list[Message]:  # noqa: PLR0911  # one for each fo
         case {"role": "tool"}:
             return [_message("tool", [_response(item.get("tool_call_id"), item.get("content"))])]
         case {"role": str(role)}:
-            return _split_off_responses("system" if role == "developer" else role, _parts_of_message(item))
+            return _split_off_responses("system" if role == "developer" else role, item)
         case {"type": "function_call" | "custom_tool_call"}:
             return [_message("assistant", [_call(item.get("call_id"), item)])]
         case {"type": "function_call_output" | "custom_tool_call_output"}:
@@ -43,20 +46,24 @@ def messages_of(item: Any) -> list[Message]:  # noqa: PLR0911  # one for each fo
 def response_messages(result: Any) -> list[Message] | None:
     """Convert a whole response of an API to one message for each choice. Return None for any other value."""
     match result:
-        case {"choices": [{"message": dict()} | {"text": str()}, *_] as choices}:
+        # A structured answer may have `choices` too.
+        case {"choices": [{"message": {"role": _}} | {"finish_reason": _}, *_] as choices}:
             return [_choice(choice) for choice in choices]
-        case {"object": "response", "output": list(items)}:
+        case {"output": list(items)} if is_response(result):
             parts = [part for item in items for message in messages_of(item) for part in message["parts"]]
             return [_answer(parts, result.get("status"))]
         case {"object": "list", "data": [{"embedding": _}, *_] as vectors}:
             return [_answer([{"type": "embeddings", "count": len(vectors)}], None)]
-        case {"kind": "response", "parts": list(parts)}:
+        case {"kind": "response", "parts": list(parts), "model_name": _}:
             return [_answer(_parts(parts), result.get("finish_reason"))]
     return None
 
 
 def answer_messages(result: Any, finish_reason: str | None) -> list[Message]:
     """Convert the result of a model's task. `finish_reason` is for a result that is not a whole response."""
+    match result:
+        case {"role": "assistant", "tool_calls": _} | {"role": "assistant", "logprobs": _}:
+            return [_answer(_parts_of_message(result), finish_reason)]
     return response_messages(result) or [_answer(_parts(_text(result)), finish_reason)]
 
 
@@ -71,17 +78,23 @@ def _without_connections(fields: dict[str, Any]) -> dict[str, Any]:
     for name, value in fields.items():
         if name in CONNECTION_ADVICE:
             shown[name] = HIDDEN
-        elif name in _TOOL_LISTS:
-            shown[name] = [_tool(tool) for tool in (value if isinstance(value, list) else [value])]
+        elif name in _TOOL_LISTS and value:
+            tools = value if isinstance(value, list) else [value]
+            shown[name] = [tool if name == "tools" and _is_own_tool(tool) else _hosted_tool(tool) for tool in tools]
         elif name in {"params", "extra_body"} and isinstance(value, dict):
             shown[name] = _without_connections(value)
     return shown
 
 
-def _tool(tool: Any) -> Any:
-    if isinstance(tool, dict) and tool.get("type") not in _OWN_TOOLS:
-        return {name: tool[name] for name in _NAMING_FIELDS if name in tool}
-    return tool
+def _is_own_tool(tool: Any) -> bool:
+    """Return whether the program runs a tool itself. In Anthropic's API such a tool has no type."""
+    return isinstance(tool, dict) and (tool.get("type") in _OWN_TOOLS or "input_schema" in tool)
+
+
+def _hosted_tool(tool: Any) -> Any:
+    if not isinstance(tool, dict):
+        return HIDDEN
+    return {name: value if name in _NAMING_FIELDS else HIDDEN for name, value in tool.items()}
 
 
 def _message(role: str, parts: list[Part]) -> Message:
@@ -101,17 +114,23 @@ def _choice(choice: Any) -> Message:
     return _answer(_parts(choice), None)
 
 
-def _split_off_responses(role: str, parts: list[Part]) -> list[Message]:
+def _split_off_responses(role: str, message: dict[str, Any]) -> list[Message]:
     """Give each result of a tool a message of its own. Anthropic's API has them in the user's message."""
+    parts = _parts_of_message(message)
+    name = {"name": message["name"]} if message.get("name") else {}
     responses = [_message("tool", [part]) for part in parts if part["type"] == "tool_call_response"]
     others = [part for part in parts if part["type"] != "tool_call_response"]
-    return responses if responses and not others else [*responses, _message(role, others)]
+    return responses if responses and not others else [*responses, _message(role, others) | name]
 
 
 def _parts_of_message(message: dict[str, Any]) -> list[Part]:
     parts = _parts(message.get("reasoning_content") or message.get("reasoning"), "reasoning")
     for field in ("content", "refusal", "tool_calls"):
         parts += _parts(message.get(field))
+    if isinstance(call := message.get("function_call"), dict):
+        parts.append(_call(None, call))
+    if isinstance(audio := message.get("audio"), dict):
+        parts += _parts(audio.get("transcript"))
     if tools := message.get("tools"):
         parts += _parts([{"type": "tools", "tools": tools}])
     return parts
@@ -149,11 +168,20 @@ def _other_part(kind: str, part: dict[str, Any]) -> Part:
 
 
 def _call(call_id: object, call: dict[str, Any]) -> Part:
-    arguments = call.get("arguments", call.get("input"))
+    given = arguments = call.get("arguments", call.get("input"))
     if isinstance(arguments, str):
         with suppress(msgspec.MsgspecError, RecursionError):
             arguments = msgspec.json.decode(arguments)
+    if _is_deeper(arguments, _MAX_ARGUMENT_DEPTH):
+        arguments = _text(given)
     return {"type": "tool_call", "id": call_id, "name": call.get("name"), "arguments": arguments}
+
+
+def _is_deeper(value: Any, depth: int) -> bool:
+    if not isinstance(value, dict | list):
+        return False
+    members = value.values() if isinstance(value, dict) else value
+    return depth == 0 or any(_is_deeper(member, depth - 1) for member in members)
 
 
 def _response(call_id: object, content: Any) -> Part:

@@ -22,6 +22,8 @@ INSTRUCTIONS: Final = b"i"
 _OTHER: Final = b"o"
 _TYPE_OF_ROLE: Final = {"assistant": ANSWER, "system": INSTRUCTIONS}
 _INPUT_FIELDS: Final = ("messages", "input", "prompt", "text")
+_DELIVERY_FIELDS: Final = ("model", "stream", "stream_options", "anthropic_native")
+"""These say where a request goes and in which form its answer returns, and ask nothing of the model."""
 _MEAN_NODE_NAMES: Final = 8
 _MAX_NODE_NAMES: Final = 32
 _CACHE_BYTES: Final = 16 << 20
@@ -84,8 +86,8 @@ def _split(arguments: dict[str, Any], declared_system: str | None) -> tuple[dict
     field = next((name for name in _INPUT_FIELDS if name in fields), "")
     given = fields.pop(field, [])
     items = given if isinstance(given, list) else [given]
-    # The handler decides the model, so this field has no effect.
-    fields.pop("model", None)
+    for name in _DELIVERY_FIELDS:
+        fields.pop(name, None)
     match items:
         case [{"role": "system" | "developer"}, *_]:
             system = None

@@ -31,6 +31,8 @@ class KeptRequests:
             records.append(RecordChange(REQUESTS, piece_key(parent.id, name), request.pieces[name]))
             stored.add(name)
         records.append(RecordChange(REQUESTS, request_key(parent.id, child.id), request.record))
+        assert child.body.durable is not None
+        child.body.durable.keeps_answer = bool(child.body.then)
         self._stored[parent.id] = stored
         if len(self._stored) > _MAX_TASKS:
             del self._stored[next(iter(self._stored))]

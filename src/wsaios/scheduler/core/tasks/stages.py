@@ -2,9 +2,11 @@
 
 from typing import Final
 
+from wsaios.kernel.record import RecordChange
 from wsaios.kernel.stage import Queue, queue_of
 from wsaios.kernel.states import State
 from wsaios.kernel.task import Failure, NewTask, Shard, Task
+from wsaios.kernel.transcript import REQUESTS, answer_key
 from wsaios.kernel.views import amount
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -23,6 +25,10 @@ class Stages:
         """Pass the result of a handler that is not the last to the next one."""
         table = self._table
         previous_shard = self._table.shards[task.shard]
+        durable = task.body.durable
+        if durable is not None and durable.keeps_answer:
+            durable.keeps_answer = False
+            table.commit.records.append(RecordChange(REQUESTS, answer_key(durable.parent, task.id), result))
         handler = task.body.then[0]
         template = NewTask(
             handler, b"", tenant=previous_shard.tenant, priority=task.body.priority, lineage=task.body.lineage

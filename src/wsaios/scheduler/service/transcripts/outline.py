@@ -3,11 +3,12 @@
 from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.durable import StepRecord, decode_step
+from wsaios.kernel.durable import StepRecord, approves, decode_step
 from wsaios.kernel.record import Record
-from wsaios.kernel.step_names import BEGIN, CANCELLED, StepName, read_step_name
+from wsaios.kernel.step_names import APPROVE, BEGIN, CANCELLED, StepName, read_step_name
 
 
 class Listed(NamedTuple):
@@ -38,12 +39,14 @@ def outline(records: Iterable[Record]) -> list[Listed]:
             listed += _unfinished_tool(key, step, name, steps)
         elif not _is_bookkeeping(step, name, has_child=key in enclosing):
             listed.append(_listed(key, step, name))
+        if name.purpose == "tool_approval" and step.state == "succeeded" and approves(msgspec.json.decode(step.result)):
+            listed += _unfinished_tool(key, step, name, steps)
     return sorted(listed, key=lambda entry: entry.position)
 
 
 def _name_of(step: StepRecord) -> StepName:
     name = read_step_name(step.name.removesuffix(CANCELLED))
-    if step.kind != "step":
+    if step.kind != "step" and name.purpose != "tool_approval":
         return StepName(name.label, "")
     # A user may call a step ``job__start`` too.
     if name.purpose == "agent_start" and not step.result.startswith(b'{"at":'):
@@ -52,13 +55,15 @@ def _name_of(step: StepRecord) -> StepName:
 
 
 def _unfinished_tool(key: str, start: StepRecord, name: StepName, keys: Container[str]) -> list[Listed]:
-    """Return a waiting step for the tool that has begun with the step `start`, unless that tool has a record."""
+    """Return a waiting step for the tool that begins once the step `start` has ended, unless that tool has a record."""
     outer, separator, own = start.name.rpartition("/")
-    tool_step = outer + separator + own.removeprefix(BEGIN)
+    tool_step = outer + separator + own.removeprefix(BEGIN if name.purpose == "tool_start" else APPROVE)
     tool_key = key.removesuffix(start.name) + tool_step
     if tool_key in keys or tool_key + CANCELLED in keys:
         return []
-    return [_listed(tool_key, StepRecord(tool_step, "step", started_us=start.started_us), StepName(name.label, "tool"))]
+    # The extra microsecond puts it after an approval that was answered at once.
+    waiting = StepRecord(tool_step, "step", started_us=start.ended_us + 1)
+    return [_listed(tool_key, waiting, StepName(name.label, "tool"))]
 
 
 def _is_bookkeeping(step: StepRecord, name: StepName, *, has_child: bool) -> bool:

@@ -37,8 +37,8 @@ class TranscriptReader:
         self._records = records
         self._inspector = inspector
 
-    async def page(self, request: requests.TaskTranscript) -> TranscriptPage:
-        """Return the entries that follow a cursor. A page ends after the entry that fills it, so none is cut.
+    async def page(self, request: requests.TaskTranscript) -> bytes:
+        """Return the `TranscriptPage` that follows a cursor. It ends after the entry that fills it, so none is cut.
 
         Raises:
             InvalidInput, UnknownTask
@@ -53,14 +53,15 @@ class TranscriptReader:
         has_calls = any(listed.step.kind == "call" for listed in wanted[:limit])
         kept = await self._scan(REQUESTS, request.task) if has_calls else []
         items = await asyncio.to_thread(_filled_page, request.task, steps, kept, entries)
-        changed_us = max((listed.step.ended_us or listed.step.started_us for listed in steps), default=None)
-        return TranscriptPage(
+        changed_us = max((listed.step.ended_us for listed in steps), default=None)
+        page = TranscriptPage(
             items=items,
             next=_cursor_after(wanted[len(items) - 1]) if len(items) < len(wanted) else None,
             total=len(steps),
             as_of=moment_or_none(changed_us),
             finished=task.outcome is not None,
         )
+        return msgspec.json.encode(page)
 
     async def _entries(self, task: TaskView, steps: list[Listed]) -> list[tuple[Listed, TranscriptStep]]:
         """Pair each step with its entry, which has all but the messages of a child task."""
