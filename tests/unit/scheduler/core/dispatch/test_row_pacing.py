@@ -17,6 +17,7 @@ from wsaios.scheduler.core.dispatch.row_pacing import FIRST_LIMIT, ROWS_PER_STAL
 
 CHAT = "model/chat"
 STALLED = "model/stalled"
+SLEEP = object()
 RUNNING = 8
 SLOTS = 300
 TICK_US = 10_000
@@ -26,7 +27,8 @@ MOST_IN_PROGRESS = FIRST_LIMIT + 5 * RUNNING
 class Rows(Rig):
     """A batch of a function. Each tick takes 10 ms, and moves every row and every call of `CHAT` on by one step.
 
-    `script(number)` lists what a row does in turn: call a model by its name, or work in its slot for so many ticks.
+    `script(number)` lists what a row does in turn: call a model by its name, work in its slot for so many ticks, or
+    with `SLEEP` release its slot for good.
     """
 
     def __init__(self, count, script, *, command=True, context=True, batch_size=1):
@@ -101,6 +103,9 @@ class Rows(Rig):
             del self.in_progress[ref]
             self.finished.append(self.numbers[ref[0]])
             reports.append(Ended(*ref, Verdict.SUCCEEDED, b"1"))
+        elif steps[0] is SLEEP:
+            self.waiting.add(ref)
+            reports.append(SlotReleased(*ref))
         elif isinstance(steps[0], str):
             model = steps.pop(0)
             self.waiting.add(ref)
@@ -116,6 +121,31 @@ def test_rows_of_a_command_start_as_the_model_has_room_and_keep_it_busy():
     rows = Rows(400, lambda _: [CHAT, CHAT]).add().run()
     assert rows.peak <= MOST_IN_PROGRESS
     assert (rows.now_us - NOW_US) / TICK_US <= 1.1 * 800 / RUNNING
+    assert not rows.core.cycle.row_pacing.check_at_us
+
+
+def test_short_pauses_of_the_model_do_not_add_up_to_a_higher_limit():
+    rows = Rows(500, lambda number: [30 if number % 400 < FIRST_LIMIT else 1, CHAT, CHAT]).add()
+    rows.step(ExpectModelCalls(loading=True))
+    rows.step(ExpectModelCalls())
+    assert rows.run().peak <= MOST_IN_PROGRESS
+
+
+def test_rows_that_work_on_after_their_call_count_towards_the_limit():
+    rows = Rows(400, lambda _: [CHAT, 10**6]).add()
+    rows.run(lambda: rows.now_us > NOW_US + 400_000)
+    assert rows.peak <= MOST_IN_PROGRESS
+
+
+def test_the_waiting_calls_of_other_work_hold_no_rows():
+    rows = Rows(200, lambda _: [CHAT])
+    rows.submit(*(NewTask(STALLED, b"{}") for _ in range(200)))
+    rows.add().run(seconds=0.5)
+
+
+def test_a_finished_batch_is_forgotten():
+    rows = Rows(1, lambda _: [CHAT]).add().run().add()
+    assert len(rows.core.cycle.row_pacing._paces) == 1  # noqa: SLF001
 
 
 def test_a_service_fills_its_lane_at_once_and_then_paces_the_rows():
@@ -147,6 +177,11 @@ def test_a_function_that_cannot_be_expected_to_call_a_model_fills_its_lane_at_on
 def test_a_function_that_calls_none_of_the_declared_models_still_fills_its_lane():
     rows = Rows(400, lambda _: [25]).add().run()
     assert rows.peak == SLOTS
+
+
+def test_rows_that_sleep_without_a_slot_and_call_no_model_all_start():
+    rows = Rows(1200, lambda _: [SLEEP]).add()
+    rows.run(lambda: rows.peak == rows.count, seconds=0.23)
 
 
 def test_rows_that_wait_for_each_other_after_a_call_all_start():
