@@ -6,9 +6,9 @@ automatically. A request without such a field belongs in `OTHER_ID_FIELDS`, `GLO
 
 import asyncio
 
-import msgspec
 import pytest
 
+from tests.integration.server.access.any_request import GOAL, REQUESTS, build
 from tests.integration.server.access.service import flow
 from tests.polling import eventually
 from wsaios import Context
@@ -88,34 +88,6 @@ WITHOUT_IDS = {
 FILTERS = {("ListTasks", "batch"), ("ListWaits", "task"), ("BatchFind", "key"), ("BatchLookUp", "key")}
 """With another tenant's id, these find nothing instead of raising."""
 
-GOAL = {"strategies": [{"actions": ["hold"]}]}
-VALUES = {
-    "handler": "echo",
-    "arguments": b"{}",
-    "input": b"{}",
-    "conditions": b"{}",
-    "limit": 10,
-    "most": 10,
-    "event": "go",
-    "verb": "pause",
-}
-"""The values of required fields. Any other field gets an empty value of its type."""
-VALUES_OF_REQUEST = {
-    "AddGoal": {"desc": "another", "options": GOAL},
-    "EmitEvent": {"name": "go"},
-    "LockAct": {"verb": "acquire", "name": "lock", "holder": "me", "lease_s": 1},
-    "RouteOn": {"shares": {1: 100}},
-}
-EMPTY_VALUES = {
-    "StrType": str,
-    "BytesType": bytes,
-    "IntType": int,
-    "FloatType": float,
-    "BoolType": bool,
-    "ListType": list,
-    "DictType": dict,
-}
-REQUESTS = {kind.__name__: kind for kind in RULES}
 OFFERED = [name for name, kind in REQUESTS.items() if RULES[kind] is not NEVER]
 
 
@@ -126,16 +98,6 @@ def _id_fields(name):
     listed = OTHER_ID_FIELDS.get(name, [])
     usual = ID_FIELDS.intersection(REQUESTS[name].__struct_fields__) - dict(listed).keys()
     return [(field, field) for field in sorted(usual)] + listed
-
-
-def _build(name, /, **given):
-    values = {}
-    for field in msgspec.structs.fields(REQUESTS[name]):
-        if field.required:
-            kind = type(msgspec.inspect.type_info(field.type)).__name__
-            empty = EMPTY_VALUES[kind]() if kind in EMPTY_VALUES else None
-            values[field.name] = VALUES.get(field.name, empty)
-    return REQUESTS[name](**values | VALUES_OF_REQUEST.get(name, {}) | given)
 
 
 async def _wait_for_event(context: Context):
@@ -153,13 +115,13 @@ async def _create_work(user):
     await asyncio.gather(user.result(task), user.wait(encode(batch.id, "batch")), user.run_end(run))
     await user.triggers.cron("0 0 1 1 *", "echo", name=name, tenant=tenant)
     waiting_task = await user.submit("wait_for_event")
-    await eventually(lambda: user.ask(_build("ListWaits")))
+    await eventually(lambda: user.ask(build("ListWaits")))
     goal = await user.ask(requests.AddGoal(name, None, None, None, GOAL))
     return {
         "tenant": tenant,
         "tenant_option": {"tenant": tenant},
-        "task_listing": _build("ListTasks", tenant=tenant),
-        "run_listing": _build("ListRuns", tenant=tenant),
+        "task_listing": build("ListTasks", tenant=tenant),
+        "run_listing": build("ListRuns", tenant=tenant),
         "task": decode(task),
         "waiting_task": decode(waiting_task),
         "task_scope": Scope("task", decode(task)),
@@ -176,7 +138,7 @@ async def _create_work(user):
         "trigger": name,
         "trigger_spec": (await user.triggers.get(name)).spec,
         "goal": goal["id"],
-        "upload": await user.ask(_build("BatchOpen")),
+        "upload": await user.ask(build("BatchOpen")),
         "stream": await user.ask(requests.FollowOpen(batch.ranges)),
     }
 
@@ -209,19 +171,19 @@ async def test_too_low_a_role_is_denied(service, role):
     user = service.user("default", role.word)
     for needed in (higher for higher in Role if higher > role):
         for name in LOWEST_ROLES[needed.word].split():
-            answer = await _answer_or_error(user, _build(name))
+            answer = await _answer_or_error(user, build(name))
             assert f"needs the role {needed.word}" in str(answer), name
 
 
 async def test_a_tenants_admin_is_denied_what_all_tenants_share(service):
     for name in sorted(GLOBAL):
-        answer = await _answer_or_error(service.user("a", "admin"), _build(name))
+        answer = await _answer_or_error(service.user("a", "admin"), build(name))
         assert "concerns all tenants" in str(answer), name
 
 
 async def test_a_global_admin_is_denied_the_servers_own_requests(service):
     for name in LOWEST_ROLES["never"].split():
-        answer = await _answer_or_error(service.root, _build(name))
+        answer = await _answer_or_error(service.root, build(name))
         assert "not available over the network" in str(answer), name
 
 
@@ -236,7 +198,7 @@ async def test_another_tenants_id_is_denied(service, name, field, key):
     async def ask_with_the_owners_id(user, own_work):
         ids = {id_field: own_work[id_key] for id_field, id_key in _id_fields(name)}
         ids[field] = owners_work[key]
-        return await _answer_or_error(user, _build(name, **ids))
+        return await _answer_or_error(user, build(name, **ids))
 
     denied = await ask_with_the_owners_id(stranger, strangers_work)
     allowed = await ask_with_the_owners_id(owner, owners_work)
@@ -260,5 +222,5 @@ async def test_a_request_that_names_no_tenant_is_limited_to_the_callers(service,
         return await forward(request)
 
     user.guard.forward = record_tenant
-    await _answer_or_error(user, _build(name))
+    await _answer_or_error(user, build(name))
     assert set(tenants) == {"a"}
