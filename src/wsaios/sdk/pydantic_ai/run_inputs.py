@@ -15,8 +15,12 @@ _MAX_FIELDS: Final = 50
 
 def identifying_inputs(run: RunContext[Any]) -> list[object]:
     """Return the prompt, and the strings, integers and UUIDs in `deps` and in its nested records and dicts."""
-    prompt = [run.prompt] if isinstance(run.prompt, str) else list(run.prompt or ())
-    return [*prompt, *_identifiers(run.deps, _MAX_DEPTH)]
+    return [*prompt_parts(run), *_identifiers(run.deps, _MAX_DEPTH)]
+
+
+def prompt_parts(run: RunContext[Any]) -> list[object]:
+    """Return the texts and files in the user's prompt."""
+    return [run.prompt] if isinstance(run.prompt, str) else list(run.prompt or ())
 
 
 def _identifiers(value: object, depth: int) -> list[object]:

@@ -99,6 +99,17 @@ async def test_a_move_that_looks_like_a_clock_is_logged(scheduler, caplog, monke
     assert ("the prompt that another run of that agent had" in caplog.text) == is_logged
 
 
+@pytest.mark.parametrize("after, is_logged", [(("B", 1), True), (("A", 1), False), (("A", 2), False)])
+async def test_a_run_with_the_answers_to_another_prompt_is_logged(scheduler, caplog, monkeypatch, after, is_logged):
+    monkeypatch.setattr(changed_arguments, "_warned", set())
+    seen = loop_that_starts_twice(scheduler, [("A", 1)], [after])
+
+    await run(scheduler, "twice")
+
+    assert seen == [["A"], ["A"]]
+    assert ("although the user's prompt has changed" in caplog.text) == is_logged
+
+
 async def test_a_run_without_a_prompt_follows_one_that_an_older_release_began(scheduler):
     agent = Agent(FunctionModel(lambda *_: ModelResponse([TextPart("done")])), name="a", capabilities=[Durability()])
     releases = iter(["0.13.0", "current"])
