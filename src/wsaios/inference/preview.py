@@ -15,10 +15,12 @@ class Preview:
 
     Attributes:
         row: The row's position in the call of the model's handler.
+        must_stream: As in `Attempt`.
     """
 
-    def __init__(self, row: int, name: str, write: Callable[[int, TextPiece], None]) -> None:
+    def __init__(self, row: int, name: str, write: Callable[[int, TextPiece], None], *, must_stream: bool) -> None:
         self.row = row
+        self.must_stream = must_stream
         self._name = name
         self._write = write
         self.restart()

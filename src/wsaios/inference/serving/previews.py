@@ -50,7 +50,12 @@ def _previews_of(call: HandlerCall, inputs: Sequence[ModelInput]) -> dict[int, P
     """Return the previews by the index of their input. A row that asks for several choices shows the first."""
     previews = {}
     for index, given in enumerate(inputs):
-        target = call.attempts[given.row].stream_to
-        if target is not None and (index == 0 or inputs[index - 1].row != given.row):
-            previews[index] = Preview(given.row, target.name, call.context._write_piece)  # noqa: SLF001  # not public
+        if index and inputs[index - 1].row == given.row:
+            continue
+        attempt = call.attempts[given.row]
+        if attempt.stream_to is not None:
+            write = call.context._write_piece  # noqa: SLF001  # not public
+            previews[index] = Preview(given.row, attempt.stream_to.name, write, must_stream=attempt.must_stream)
+        elif attempt.must_stream:
+            previews[index] = Preview(given.row, "", lambda _row, _piece: None, must_stream=True)
     return previews

@@ -93,7 +93,8 @@ def _confined(given: ModelInput, owned: dict[str, bytes], *, has_api: bool) -> M
     if given.request is None or not is_responses(given):
         return given
     try:
-        body = confined(given.request.body, set(owned))
+        # The gateway's clients may come from another account, whose reasoning the server would refuse.
+        body = confined(given.request.body, set(owned), keeps_encrypted=not given.at_most_once)
     except InvalidInput as error:
         if error.field == "previous_response_id" and not has_api:
             return response_not_found(given.request.body[error.field])

@@ -36,11 +36,16 @@ def referenced_id(item: object) -> object:
     return item.get("id") if isinstance(item, dict) and item_type(item) == "item_reference" else None
 
 
-def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
+def has_encrypted_reasoning(body: dict[str, Any]) -> bool:
+    """Return whether a request has reasoning that only its provider can read, and that a translation leaves out."""
+    return any(map(_is_encrypted, _items(body)))
+
+
+def confined(body: dict[str, Any], own: Collection[str], *, keeps_encrypted: bool = False) -> dict[str, Any]:
     """Return a request that can reach nothing stored but the ids in `own`.
 
     An item that carries its content only loses its id, so that a conversation can come from elsewhere. A reasoning item
-    without plain text or signed thinking is nothing but a reference, and is left out.
+    without plain text or signed thinking is left out, unless it has encrypted content and `keeps_encrypted` is set.
 
     Raises:
         InvalidInput: the request depends on another id.
@@ -53,9 +58,13 @@ def confined(body: dict[str, Any], own: Collection[str]) -> dict[str, Any]:
     for item in _items(body):
         if "id" not in item or (isinstance(item["id"], str) and item["id"] in own):
             items.append(item)
-        elif item_type(item) != "reasoning" or _has_thinking(item):
+        elif item_type(item) != "reasoning" or _has_thinking(item) or (keeps_encrypted and _is_encrypted(item)):
             items.append({name: value for name, value in item.items() if name != "id"})
     return body | {"input": items} if isinstance(body["input"], list) else body
+
+
+def _is_encrypted(item: dict[str, Any]) -> bool:
+    return bool(item.get("encrypted_content")) and not has_thinking_blocks(item)
 
 
 def _has_thinking(item: dict[str, Any]) -> bool:
