@@ -185,6 +185,12 @@ async def test_the_cap_fails_the_task_although_the_code_catches_it(scheduler, se
             )
             for fields in ({"authorization": TOKEN}, {"headers": {"x-key": TOKEN}})
         ),
+        (
+            lambda: async_client().responses.create(
+                model="chat", input=[{"type": "additional_tools", "tools": [MCP | {"authorization": TOKEN}]}]
+            ),
+            "tools.mcp.authorization: it holds a credential",
+        ),
         *(
             (lambda url=url: ask_with_mcp(url), "tools.mcp.server_url: it may hold a credential")
             for url in (

@@ -3,10 +3,13 @@
 import asyncio
 import secrets
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakSet
 
+import pydantic
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
@@ -21,8 +24,12 @@ from tests.integration.sdk.clients.helpers import (
     start,
     start_twice,
 )
-from wsaios import Context, GiveUp
+from wsaios import Context, GiveUp, Scheduler
 from wsaios.clients import durable, idempotency_key, step
+from wsaios.engines.invoke import owner
+from wsaios.engines.invoke.durable.exceptions import keep_texts, revived, stored
+from wsaios.engines.local import engine
+from wsaios.kernel.errors import InvalidInput
 
 effects = []
 
@@ -367,3 +374,85 @@ async def test_a_regular_handler_cleans_up_with_marked_tools(scheduler):
     await task.cancel()
     await has_step(task, "done")
     assert effects == ["held", "freed", "told"]
+
+
+class Stock(pydantic.BaseModel):
+    count: int
+
+
+class Refused(Exception):
+    def __init__(self, **details):
+        super().__init__("refused")
+        self.details = details
+
+    def __repr__(self):
+        return f"Refused({self.details})"
+
+
+def throw(error):
+    raise error
+
+
+@pytest.mark.parametrize(
+    "fail",
+    [
+        lambda: Stock(count="many"),
+        lambda: throw(ConnectionError(TimeoutError("no answer"))),
+        lambda: throw(Refused(connection=object())),
+    ],
+)
+async def test_a_tools_error_reads_the_same_after_a_restart(scheduler, fail):
+    def function(context, _):
+        with durable(context):
+            try:
+                step(fail)()
+            except (ValueError, OSError, Refused) as error:
+                return [str(error), repr(error), type(error).__name__]
+
+    first, second = await run_twice(scheduler, function)
+    assert first == second
+
+
+def test_an_error_that_reads_the_same_anyway_keeps_its_exact_class():
+    error = KeyError("A1")
+    keep_texts(error)
+
+    assert type(revived(stored(error), task=1)) is KeyError
+
+
+def test_a_repr_that_shows_credentials_is_not_stored():
+    error = Refused(headers={"Authorization": "hunter2"})
+    keep_texts(error)
+
+    assert b"hunter2" not in stored(error).exception
+
+
+async def test_a_tool_that_is_refused_outside_the_block_is_logged(scheduler, caplog):
+    @step
+    def send_mail() -> None:
+        effects.append("sent")
+
+    def handler(context: Context):
+        with durable(context), ThreadPoolExecutor() as pool:
+            return type(pool.submit(send_mail).exception()).__name__
+
+    assert await (await start(scheduler, handler)).result(LIMIT_S) == "InvalidInput"
+    (logged,) = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
+    assert logged.startswith("the tool 'send_mail' has not run")
+    assert effects == []
+
+
+async def test_a_tool_is_a_plain_function_again_once_the_scheduler_has_stopped(monkeypatch, tmp_path):
+    engines = WeakSet()
+    monkeypatch.setattr(owner, "RUNNING_ENGINES", engines)
+    monkeypatch.setattr(engine, "RUNNING_ENGINES", engines)
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db"):
+        with pytest.raises(InvalidInput, match="inside `with durable"):
+            await pay("A1")
+
+    assert await pay("A1") == Receipt("A1")
+    assert len({step(idempotency_key)() for _ in range(2)}) == 2
+    with pytest.raises(InvalidInput, match="inside a tool"):
+        idempotency_key()
+    with pytest.raises(InvalidInput, match="inside `with durable"):
+        await refund("A1")

@@ -81,7 +81,7 @@ def lines():
         (lambda: step(timeout_s=5), "it needs approval=True"),
         (lambda: step(approval=True, timeout_s=-1), "timeout_s"),
         (lambda: step(approval="yes"), "must be True or False"),
-        (step(lambda: None), "inside `with durable"),
+        (step(approval=True)(lambda: None), "inside `with durable"),
         (idempotency_key, "inside a tool that is marked"),
     ],
 )

@@ -1,5 +1,6 @@
 """Store the exception of a step, and create it again with the attributes that it had."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from types import MemberDescriptorType
@@ -8,7 +9,7 @@ from typing import Any, Final, NoReturn, cast
 import msgspec
 
 from wsaios.engines.invoke.durable.errors import ORIGIN, Origin, from_step
-from wsaios.engines.invoke.durable.values import class_named, names_credential, packed, unpacked
+from wsaios.engines.invoke.durable.values import class_named, credentials_named_in, names_credential, packed, unpacked
 from wsaios.engines.invoke.failures import failure_of, message_of
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.durable import StepError
@@ -16,6 +17,8 @@ from wsaios.kernel.errors import InvalidInput
 
 _WRITER: Final = JsonWriter(64_000)
 _MAX_DEPTH: Final = 5
+_STR: Final = "__wsaios_str__"
+_REPR: Final = "__wsaios_repr__"
 
 
 class _Stored(msgspec.Struct, array_like=True):
@@ -59,6 +62,17 @@ def stored(error: Exception) -> StepError:
     """Return what to store of an exception."""
     failure = failure_of(error)
     return StepError(failure.kind, failure.message, failure.traceback, exception=msgspec.json.encode(_stored(error)))
+
+
+def keep_texts(error: Exception) -> None:
+    """Have `str` and `repr` give the same texts when this exception is `revived`, if need be through a subclass.
+
+    A `repr` that shows more credentials than the message, such as a request's headers, is not stored.
+    """
+    with suppress(Exception):  # the exception's class is user code
+        vars(error)[_STR] = message = str(error)
+        if credentials_named_in(repr(error)) <= credentials_named_in(message):
+            vars(error)[_REPR] = repr(error)
 
 
 def revived(error: StepError, task: int) -> Exception:
@@ -162,14 +176,36 @@ def _revived(was: _Stored, task: int) -> Exception:
         with suppress(Exception):
             kind = class_named(module, name, Exception)
             if unreadable:
-                same = {"__module__": module, "__qualname__": name, "__str__": lambda _: was.message}
-                kind = type(kind)(kind.__name__, (kind,), unreadable | same)
-            error = _blank(kind, was, task)
-            for attribute, value in attributes.items():
-                with suppress(Exception):
-                    object.__setattr__(error, attribute, value)
-            return error
+                kind = _subclass(kind, unreadable | {"__str__": lambda _: was.message})
+            return _with_kept_texts(kind, partial(_filled, was, attributes, task))
     return Exception(*was.args)
+
+
+def _subclass(kind: Any, members: dict[str, Any]) -> Any:
+    """Return a subclass that has the same name."""
+    same_name = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+    return type(kind)(kind.__name__, (kind,), members | same_name)
+
+
+def _with_kept_texts(kind: Any, create: Callable[[Any], Exception]) -> Exception:
+    """Create an exception of this class, or of a subclass if it would not read as `keep_texts` has recorded."""
+    error = create(kind)
+    kept = vars(error)
+    texts = {method: kept[name] for method, name in (("__str__", _STR), ("__repr__", _REPR)) if name in kept}
+    with suppress(Exception):  # these methods may read an attribute that could not be stored
+        if all(getattr(error, method)() == text for method, text in texts.items()):
+            return error
+    with suppress(Exception):  # the class may not allow subclasses
+        return create(_subclass(kind, {method: lambda _, text=text: text for method, text in texts.items()}))
+    return error
+
+
+def _filled(was: _Stored, attributes: dict[str, Any], task: int, kind: Any) -> Exception:
+    error = _blank(kind, was, task)
+    for attribute, value in attributes.items():
+        with suppress(Exception):
+            object.__setattr__(error, attribute, value)
+    return error
 
 
 def _blank(kind: Any, was: _Stored, task: int) -> Exception:

@@ -78,6 +78,12 @@ def names_credential(name: object) -> bool:
     return isinstance(name, str) and name.lower().replace("-", "_").endswith(_CREDENTIALS)
 
 
+def credentials_named_in(text: str) -> set[str]:
+    """Return the words in a text for which `names_credential` is true."""
+    normalized = text.lower().replace("-", "_")
+    return {name for name in _CREDENTIALS if name in normalized}
+
+
 def class_named(module: str, name: str, base: type) -> Any:
     """Find a class by its names. One that is defined inside a function is found among the subclasses of `base`."""
     with suppress(ImportError, AttributeError):

@@ -1,0 +1,180 @@
+"""Requests that must be bought once, and those that must not get a cached answer."""
+
+import threading
+from itertools import count
+
+import pytest
+
+from tests.acceptance.model_service import Reply, chat, error, events
+from tests.integration.engines.durable.conftest import LIMIT_S, suspended
+from tests.integration.sdk.clients.helpers import ask, ask_blocking, async_client, start, user
+from tests.polling import eventually
+from wsaios import Context
+from wsaios.clients import durable
+from wsaios.engines.invoke.durable.connection import Connection
+from wsaios.scheduler.core.durable import functions
+
+MESSAGE = {"id": "i1", "type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Hello"}]}
+USAGE = {"input_tokens": 7, "output_tokens": 2}
+RESPONSE = {"id": "r1", "object": "response", "status": "completed", "output": [MESSAGE], "usage": USAGE}
+EVENTS = [
+    {"type": "response.output_item.added", "output_index": 0, "item": MESSAGE | {"content": []}},
+    {"type": "response.output_text.delta", "item_id": "i1", "output_index": 0, "content_index": 0, "delta": "Hello"},
+    {"type": "response.completed", "response": RESPONSE},
+]
+
+
+def answer_responses(request):
+    if request.path.endswith("/responses"):
+        return events(*EVENTS) if request.body.get("stream") else Reply(200, RESPONSE)
+    return None
+
+
+async def stream_chat():
+    chunks = await async_client().chat.completions.create(model="chat", messages=user("hello"), stream=True)
+    return "".join([choice.delta.content or "" async for chunk in chunks for choice in chunk.choices]).title()
+
+
+async def stream_response():
+    stream = await async_client().responses.create(model="chat", input="Hi", stream=True)
+    return "".join([event.delta async for event in stream if event.type == "response.output_text.delta"])
+
+
+def in_block(request, **options):
+    async def handler(context: Context):
+        with durable(context, **options):
+            return await request()
+
+    return handler
+
+
+@pytest.mark.parametrize("is_shown", [True, False])
+@pytest.mark.parametrize("request_stream", [stream_chat, stream_response])
+async def test_a_streamed_request_is_streamed_from_the_provider_and_shown_only_on_demand(
+    scheduler, service, request_stream, is_shown
+):
+    service.script = answer_responses
+    task = await start(scheduler, in_block(request_stream, stream=is_shown))
+
+    assert await task.result(LIMIT_S) == "Hello"
+    assert [request.body.get("stream") for request in service.requests] == [True]
+    assert "".join([piece.text async for piece in task.stream()]).title() == "Hello" * is_shown
+
+
+@pytest.mark.parametrize("is_shown", [True, False])
+async def test_a_response_that_the_client_does_not_stream_is_sent_as_it_is(scheduler, service, is_shown):
+    service.script = answer_responses
+
+    async def request():
+        return (await async_client().responses.create(model="chat", input="Hi")).output_text
+
+    assert await (await start(scheduler, in_block(request, stream=is_shown))).result(LIMIT_S) == "Hello"
+    assert "stream" not in service.requests[0].body
+
+
+async def test_a_server_that_refuses_to_stream_a_response_is_asked_for_a_whole_one(scheduler, service):
+    service.script = lambda request: error(400, "no stream") if request.body.get("stream") else Reply(200, RESPONSE)
+
+    assert await (await start(scheduler, in_block(stream_response))).result(LIMIT_S) == "Hello"
+
+
+@pytest.mark.parametrize("sent_events", [1, 2])
+async def test_a_response_that_breaks_off_is_counted_and_uses_up_an_attempt(scheduler, service, sent_events):
+    service.script = lambda _: events(*(EVENTS if service.requests[1:] else EVENTS[:sent_events]))
+    task = await start(scheduler, in_block(stream_response))
+    assert await task.result(LIMIT_S) == "Hello"
+
+    (request,) = await task.steps()
+    status = await scheduler.status(request.child)
+    assert status.attempt == 2
+    assert status.usage.input_tokens > USAGE["input_tokens"]
+    assert (status.usage.output_tokens > USAGE["output_tokens"]) == (sent_events == 2)
+
+
+async def test_a_function_is_not_suspended_while_it_waits_for_a_changed_request(scheduler, service, monkeypatch):
+    monkeypatch.setattr(functions, "PARK_S", 0)
+    clock = count()
+    may_answer = threading.Semaphore(0)
+    service.script = lambda _: may_answer.acquire(timeout=LIMIT_S) and None
+    checks = []
+    suspend = Connection._suspend  # noqa: SLF001
+
+    async def counted(connection):
+        await suspend(connection)
+        checks.append(connection.suspended)
+
+    monkeypatch.setattr(Connection, "_suspend", counted)
+
+    def handler(context: Context):
+        with durable(context):
+            return ask_blocking(f"time {next(clock)}")
+
+    task = await start(scheduler, handler)
+    await suspended(task)
+    await eventually(lambda: any(checks))
+    checks.clear()
+    may_answer.release()
+    await eventually(lambda: len(service.requests) == 2 and checks)
+    may_answer.release(5)
+
+    assert await task.result(LIMIT_S) == "TIME 1"
+    assert len(service.requests) == 2
+
+
+@pytest.fixture
+def cached(scheduler, service):
+    """Declare the model ``cached``, and number its answers."""
+    numbers = count(1)
+    service.script = lambda _: Reply(200, chat(f"answer {(number := next(numbers))}").body | {"id": f"id {number}"})
+    scheduler.add_model("cached", model="small", cache=True)
+
+
+@pytest.mark.usefixtures("cached")
+async def test_a_request_that_is_repeated_gets_a_new_answer_although_the_model_has_a_cache(scheduler):
+    async def twice():
+        return [await ask("Hi", model="cached"), await ask("Hi", model="cached")]
+
+    assert await (await start(scheduler, in_block(twice))).result(LIMIT_S) == ["answer 1", "answer 2"]
+    assert await (await start(scheduler, in_block(twice))).result(LIMIT_S) == ["answer 2", "answer 3"]
+
+
+class Rejected(Exception):
+    """Has the attribute of instructor's `InstructorRetryException`."""
+
+    def __init__(self, answer):
+        self.last_completion = answer
+
+
+@pytest.mark.usefixtures("cached")
+async def test_a_rejected_answer_does_not_come_back_from_the_cache(scheduler, service):
+    async def extract():
+        answer = await async_client().chat.completions.create(model="cached", messages=user("Extract"))
+        if answer.choices[0].message.content == "answer 1":
+            raise Rejected(answer)
+        return answer.choices[0].message.content
+
+    for _ in range(2):
+        assert await (await start(scheduler, in_block(extract))).result(LIMIT_S) == "answer 2"
+    assert len(service.requests) == 2
+
+
+REASONING = {"type": "reasoning", "summary": [], "encrypted_content": "opaque"}
+
+
+async def continue_foreign_reasoning():
+    history = [*user("Hi"), REASONING | {"id": "rs_foreign"}, *user("Go on")]
+    return (await async_client().responses.create(model="chat", input=history)).output_text
+
+
+async def test_encrypted_reasoning_from_an_ordinary_client_is_passed_on(scheduler, service):
+    service.script = answer_responses
+    await (await start(scheduler, in_block(continue_foreign_reasoning))).result(LIMIT_S)
+
+    assert service.requests[0].body["input"][1] == REASONING
+
+
+async def test_encrypted_reasoning_that_a_chat_server_cannot_read_is_reported_once(scheduler, capsys):
+    for _ in range(2):
+        assert await (await start(scheduler, in_block(continue_foreign_reasoning))).result(LIMIT_S) == "GO ON"
+
+    assert capsys.readouterr().err.count("encrypted reasoning") == 1
