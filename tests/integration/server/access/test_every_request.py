@@ -21,6 +21,7 @@ from wsaios.server.access.rules import NEVER, RULES
 
 LOWEST_ROLES = {
     "viewer": """
+        BatchHasLastCalls
         BatchEnd BatchFields BatchProgressOf BatchResultType BatchResults BatchRowsOf BatchStatusOf Flush
         FollowEnd FollowNext FollowOpen GetUsage GoalCycles HistoryOf LimitBy ListAttention ListBatches ListGoals
         ListPublished ListRuns ListTasks ListTriggers ListWaits OrderBy OverviewOf PreviewRetry PublishedOf
@@ -35,7 +36,7 @@ LOWEST_ROLES = {
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap
-        TriggerAct UpdateGoal
+        TriggerAct UpdateGoal BatchAskAgain
     """,
     "admin": """
         CallComponent DrainWorker ListAlerts ListConfigVersions ListWorkers RolloutOf StartRollout StateHistory
