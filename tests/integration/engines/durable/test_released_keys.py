@@ -1,11 +1,14 @@
 """The warning when a task takes a concurrency key that another gave up for a child or for a retry."""
 
+import asyncio
 import threading
 
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S, in_state
 from wsaios import Context
+from wsaios.engines.invoke.durable import connection
+from wsaios.scheduler.core.durable import functions
 
 KEY = {"concurrency_key": "chat"}
 
@@ -77,3 +80,33 @@ async def test_a_key_that_is_taken_during_a_backoff_is_logged_only_after_stored_
     warnings = warnings_in(capfd)
     assert len(warnings) == count
     assert all("waits for a retry" in line and "order_key" in line for line in warnings)
+
+
+async def test_only_a_call_with_a_key_is_parked_at_once(scheduler, monkeypatch):
+    monkeypatch.setattr(functions, "SUSPEND_AFTER_S", 2 * LIMIT_S)
+    parked = set()
+    has_parked = asyncio.Event()
+    child_started = asyncio.Event()
+
+    class RecordedParkCalls(set):
+        def add(self, call):
+            parked.add(call.holds_key)
+            has_parked.set()
+            super().add(call)
+
+    monkeypatch.setattr(connection, "_parked", RecordedParkCalls())
+
+    @scheduler.handler()
+    async def search():
+        child_started.set()
+        await has_parked.wait()
+
+    @scheduler.handler()
+    async def reply(context: Context):
+        await context.call("search", "search")
+
+    without_key = await scheduler.submit("reply")
+    await child_started.wait()
+    with_key = await scheduler.submit("reply", **KEY)
+    await asyncio.gather(without_key.result(LIMIT_S), with_key.result(LIMIT_S))
+    assert parked == {True}
