@@ -8,6 +8,8 @@ from wsaios.cli.views import step_lines
 from wsaios.kernel.usage import Usage
 
 AT = datetime(2027, 1, 4, 3, tzinfo=UTC)
+PARAMETERS = {"properties": {"to": True, "amount": {"description": "In cents."}}}
+PAY = {"name": "pay", "description": "Pay someone.", "parameters": PARAMETERS}
 
 
 def entry(kind, label, state="succeeded", **fields):
@@ -32,13 +34,16 @@ def test_a_model_call_has_its_figures_settings_and_whole_texts():
         usage=Usage(calls=1, input_tokens=1200, output_tokens=9, cost=0.5),
         conversation=1,
         dropped=2,
-        settings={"seed": 1, "tools": [{"function": {"name": "pay"}}, {"type": "web_search"}]},
+        settings={"seed": 1, "tools": [{"function": PAY}, {"type": "web_search"}]},
         input=[message("user", "one\ntwo \x1b[2J")],
         output=[message("assistant", "Hm", "reasoning") | {"finish_reason": "length"}],
     )
     assert lines_of(call) == [
         "model gpt  step draft  250 ms  1,200 in, 9 out  cost 0.50",
-        '  settings   seed=1, tools=["pay","web_search"]',
+        "  settings   seed=1",
+        "  offers     pay(to, amount): Pay someone.",
+        "               amount: In cents.",
+        "  offers     web_search",
         "  left out   2 earlier messages",
         "  user       one",
         "             two \\x1b[2J",
@@ -53,7 +58,8 @@ def test_several_conversations_are_numbered_and_a_note_is_printed_once():
     failed = entry(
         "model", "gpt", "failed", model="gpt", usage=unpriced, error="No", child="task_2", handler="model/gpt"
     )
-    assert lines_of(*calls, failed) == [
+    assert lines_of(entry("tool", "pay", conversation_name="T-1"), *calls, failed) == [
+        "tool pay  conversation T-1",
         "model gpt  conversation 1",
         "model gpt  conversation 2",
         "model gpt  failed  0 in, 0 out  no price",

@@ -9,7 +9,7 @@ from pydantic_ai.models.test import TestModel
 
 from tests.acceptance.model_service import USAGE, Reply, chat, error
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.sdk.clients.helpers import approvals_of, async_client, failure_of, start, user
+from tests.integration.sdk.clients.helpers import approvals_of, ask, async_client, failure_of, start, user
 from tests.integration.sdk.transcripts.helpers import outline, said, transcript_of
 from tests.integration.sdk.transcripts.refund_app import STORY, TOOLS, support
 from tests.polling import eventually
@@ -173,6 +173,25 @@ async def test_parallel_runs_that_say_the_same_stay_apart(scheduler, service):
         assert [entry.continues for entry in own] == [None, name, f"{name}#2"]
         assert [entry for entry in entries if entry.conversation == own[0].conversation] == own
         assert said(*own) == [f"user: I am {name}", *["assistant: ok", "user: go on"] * 2, "assistant: ok"]
+
+
+async def test_entries_have_the_name_of_their_conversation(scheduler):
+    @step
+    async def delegate() -> str:
+        return await ask("Japan")
+
+    async def handler(context: Context):
+        with durable(context, conversation="T-1"):
+            await ask("Peru")
+            await delegate()
+
+    entries = await transcript_of(scheduler, handler)
+    assert {entry.conversation_name for entry in entries} == {"T-1"}
+    assert [(entry.kind, entry.label) for entry in entries] == [
+        ("model", "chat"),
+        ("tool", "delegate"),
+        ("model", "delegate/chat"),
+    ]
 
 
 @pytest.mark.parametrize("is_live", [False, True])

@@ -21,7 +21,13 @@ _NOT_SEEN: Final = "The request and its cost are unknown, because the agent's mo
 def entry_of(listed: Listed, view: TaskStep, *, finished: bool) -> TranscriptStep:
     """Return the entry for a step, as far as its own record tells. `finished` says that its task has ended."""
     duration_s = None if view.ended_at is None else (view.ended_at - view.started_at).total_seconds()
-    entry = TranscriptStep(**asdict(view), id=listed.id, label=listed.name.label, duration_s=duration_s)
+    entry = TranscriptStep(
+        **asdict(view),
+        id=listed.id,
+        label=listed.name.label,
+        duration_s=duration_s,
+        conversation_name=listed.name.conversation,
+    )
     if tool := listed.name.tool:
         if listed.step.state == "waiting":
             entry = replace(entry, state="interrupted" if finished else "running")
@@ -41,9 +47,12 @@ def entry_of(listed: Listed, view: TaskStep, *, finished: bool) -> TranscriptSte
 def with_model_call(entry: TranscriptStep, listed: Listed, conversations: Conversations) -> TranscriptStep:
     """Add the request and the answer to the entry of a child task, if that task calls a model."""
     if call := conversations.calls.get(listed.id):
-        return _with_request(entry, call, conversations)
-    if entry.kind == "call" and entry.handler and entry.handler.startswith(MODEL):
-        return replace(_with_answer(entry, listed), model=entry.handler.removeprefix(MODEL), note=NOT_KEPT)
+        entry = _with_request(entry, call, conversations)
+    elif entry.kind == "call" and entry.handler and entry.handler.startswith(MODEL):
+        entry = replace(_with_answer(entry, listed), model=entry.handler.removeprefix(MODEL), note=NOT_KEPT)
+    if entry.model and listed.name.purpose == "request":
+        outer, separator, _ = entry.label.rpartition("/")
+        return replace(entry, label=outer + separator + entry.model)
     return entry
 
 

@@ -34,7 +34,9 @@ def outline(records: Iterable[Record]) -> list[Listed]:
         name = _name_of(step)
         if step.kind == "step" and step.name.endswith(CANCELLED):
             is_tool = name.tool is not None and key.removesuffix(CANCELLED) not in steps
-            listed.append(_listed(key, replace(step, state="cancelled"), name if is_tool else StepName(name.label, "")))
+            listed.append(
+                _listed(key, replace(step, state="cancelled"), name if is_tool else name._replace(purpose=""))
+            )
         elif name.purpose == "tool_start":
             listed += _unfinished_tool(key, step, name, steps)
         elif not _is_bookkeeping(step, name, has_child=key in enclosing):
@@ -46,8 +48,8 @@ def outline(records: Iterable[Record]) -> list[Listed]:
 
 def _name_of(step: StepRecord) -> StepName:
     name = read_step_name(step.name.removesuffix(CANCELLED))
-    if step.kind != "step" and name.purpose != "tool_approval":
-        return StepName(name.label, "")
+    if step.kind != "step" and name.purpose not in {"tool_approval", "request"}:
+        return name._replace(purpose="")
     # A user may call a step ``job__start`` too.
     if name.purpose == "agent_start" and not step.result.startswith(b'{"at":'):
         return StepName(step.name, "")
@@ -63,7 +65,7 @@ def _unfinished_tool(key: str, start: StepRecord, name: StepName, keys: Containe
         return []
     # The extra microsecond puts it after an approval that was answered at once.
     waiting = StepRecord(tool_step, "step", started_us=start.ended_us + 1)
-    return [_listed(tool_key, waiting, StepName(name.label, "tool"))]
+    return [_listed(tool_key, waiting, name._replace(purpose="tool"))]
 
 
 def _is_bookkeeping(step: StepRecord, name: StepName, *, has_child: bool) -> bool:

@@ -1,0 +1,59 @@
+"""The agent of "Find out what an agent did", on a model that mistakes cents for euros."""
+
+import json
+import re
+import runpy
+import sys
+
+import pytest
+
+from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.docs.environments import environment
+from tests.acceptance.docs.following import commands, matches
+from tests.acceptance.model_service import Reply, model_service
+from tests.forking import forked
+from wsaios import Client
+
+pytestmark = pytest.mark.slow
+
+GUIDE = blocks(DOCS / "how-to" / "find-out-what-an-agent-did.md")
+CALLS = [("look_up", {"order": "A17"}), ("refund", {"order": "A17", "amount": 4200})]
+
+
+def respond(request):
+    turn = sum(item.get("type") == "function_call" for item in request.body["input"])
+    text = {"type": "output_text", "text": "I have refunded your order.", "annotations": []}
+    item = {"type": "message", "role": "assistant", "content": [text]}
+    if turn < len(CALLS):
+        name, arguments = CALLS[turn]
+        item = {"type": "function_call", "call_id": f"call_{turn}", "name": name, "arguments": json.dumps(arguments)}
+    usage = {"input_tokens": 110 + 40 * turn, "output_tokens": 20, "total_tokens": 130 + 40 * turn}
+    output = [{"id": f"item_{turn}", "status": "completed", **item}]
+    return Reply(
+        200, {"id": f"resp_{turn}", "object": "response", "status": "completed", "output": output, "usage": usage}
+    )
+
+
+def without_durations(text):
+    return re.sub(r"  [\d.]+ m?s\b", "", text)
+
+
+def test_the_guides_agent_has_the_transcript_that_it_shows(tmp_path):
+    def run(*arguments):
+        variables = environment() | service.environment | {"OPENAI_AGENTS_DISABLE_TRACING": "1"}
+        done = forked.run([sys.executable, *arguments], cwd=tmp_path, env=variables, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    for block in GUIDE:
+        if block.file:
+            (tmp_path / block.file).write_text(block.text)
+    with model_service() as service:
+        service.script = respond
+        task_id = run("shop.py").split()[0]
+    [(_, shown)] = commands(next(block.text for block in GUIDE if block.language == "console"))
+    printed = run("-m", "wsaios", "task", "transcript", task_id)
+    assert matches(without_durations(shown), without_durations(printed)), printed
+    assert run("-m", "wsaios", "task", "list", "--argument", "ticket_id=T-1042", "--ids").split() == [task_id]
+    with Client(f"sqlite:///{tmp_path}/wsaios.db") as client:
+        assert runpy.run_path(tmp_path / "audit.py")["tool_calls"](client, task_id) == CALLS
