@@ -11,6 +11,7 @@ from tests.integration.sdk.clients.helpers import ask, start
 from tests.polling import eventually
 from wsaios import Context
 from wsaios.clients import durable, step
+from wsaios.engines.invoke.execution import Execution
 
 
 @step
@@ -40,3 +41,15 @@ async def test_a_finished_task_that_called_a_marked_tool_is_freed(scheduler, is_
         return journals[0]() is None
 
     await eventually(is_freed)
+
+
+async def test_the_cancelled_timers_of_a_finished_request_do_not_keep_its_prompt(scheduler):
+    async def handler(context: Context):
+        with durable(context):
+            await ask("a prompt that must be freed")
+
+    await (await start(scheduler, handler)).result(LIMIT_S)
+
+    calls = [value for value in gc.get_objects() if type(value) is Execution]
+    payloads = [attempt.payload for call in calls for attempt in (*call.attempts, *call.work.attempts)]
+    assert not any(b"must be freed" in payload for payload in payloads)
