@@ -1,6 +1,7 @@
 """Which steps a stopped call may still begin."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
@@ -166,12 +167,10 @@ async def test_the_steps_inside_a_clean_up_step_follow_the_rules_of_the_clean_up
 
 
 @pytest.fixture
-async def root(monkeypatch):
-    """An asyncio task that stands in for a coroutine's own."""
+def root(monkeypatch):
+    """Stands in for a coroutine's own asyncio task."""
     monkeypatch.setattr(connection, "_CANCEL_S", 0)
-    task = asyncio.create_task(asyncio.Event().wait())
-    yield task
-    task.cancel()
+    return Mock(spec=asyncio.Task)
 
 
 async def test_a_clean_up_task_is_cancelled_once_and_then_begins_only_clean_up_steps(root):
@@ -190,7 +189,7 @@ async def test_a_clean_up_task_is_cancelled_once_and_then_begins_only_clean_up_s
         with pytest.raises(asyncio.CancelledError):
             await call.cancellation.cancel_replay()
     reached.set()
-    assert (root.cancelling(), call.cancellation.tell_cancelled(), await other_branch) == (1, True, False)
+    assert (root.cancel.call_count, call.cancellation.tell_cancelled(), await other_branch) == (1, True, False)
 
 
 @pytest.mark.parametrize(
@@ -213,5 +212,22 @@ async def test_a_clean_up_task_may_be_cancelled_after_its_last_stored_step(
     vars(call.status).update(busy)
     await let_others_react()
     await let_others_react()
-    assert root.cancelling() == is_cancelled
+    assert root.cancel.call_count == is_cancelled
     assert call.status.cleaning_up is (is_cancelled or "cleaning_up" in busy)
+
+
+async def test_a_function_that_a_deploy_has_made_a_regular_one_is_not_cancelled_outside_steps():
+    call = regular(stored=stored("hold"), is_clean_up_task=True, stops_early=True)
+    await call.step("hold")
+    await let_others_react()
+    await let_others_react()
+    assert not call.status.cleaning_up
+
+
+@pytest.mark.parametrize("name", ["free", "/seats/7"])
+async def test_steps_belong_to_the_clean_up_once_it_has_begun(name):
+    call = coroutine()
+    assert not call.cancellation.is_clean_up_step(name)
+    call.cancel(in_step="pay")
+    await call.clean_up_step(name)
+    assert call.cancellation.is_clean_up_step(name)

@@ -314,3 +314,9 @@ def test_a_replay_is_behind_until_it_gets_every_step_of_the_last_commit():
     assert catch_up.is_behind()
     catch_up.reached(book)
     assert not catch_up.is_behind()
+
+
+def test_reaching_one_of_several_begun_steps_shows_that_the_replay_got_back():
+    missed = MissedSteps([], ["pay", "insure"])
+    missed.note_reached("pay", is_cleaning_up=False)
+    assert missed.names(expects_begun=True) == ()
