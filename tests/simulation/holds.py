@@ -48,7 +48,7 @@ class History(Job):
 
     def _core(self):
         core = super()._core()
-        core.cycle.caps.set_quotas(getattr(self, "quotas", {}))
+        core.cycle.caps.set_quotas(SetQuotas(getattr(self, "quotas", {})))
         return core
 
     def advance(self):

@@ -250,8 +250,9 @@ class Cap(msgspec.Struct, frozen=True):
 
     def reached(self, spent: Spend) -> bool:
         """Return whether either amount is used up."""
-        pairs = (self.tokens, spent.tokens), (self.nanocost, spent.nanocost)
-        return any(most is not None and used >= most for most, used in pairs)
+        if self.tokens is not None and spent.tokens >= self.tokens:
+            return True
+        return self.nanocost is not None and spent.nanocost >= self.nanocost
 
 
 def period_of(now: datetime, period: str) -> tuple[datetime, datetime]:

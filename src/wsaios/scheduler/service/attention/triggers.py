@@ -85,7 +85,7 @@ def _items_of(trigger: RegisteredTrigger, name: str, now_us: int, *, has_schedul
     elif "dropped" in problems:
         remedy = f"`{_command('show', name)}` lists its recent times"
         yield AttentionItem("trigger_dropped", _needs_attention(name, problems["dropped"]), remedy, name)
-    if "failed" in problems and status.failed is not None:
+    if status.failed is not None and not status.paused:
         work = status.failed.work
         verb = "retry" if kind_of(work) == "run" else "replay"
         remedy = f"fix the cause, and run `{_COMMANDS[kind_of(work)]} {verb} {work}`"

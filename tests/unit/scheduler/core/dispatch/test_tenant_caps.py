@@ -4,10 +4,12 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.customers import Customers
 from tests.unit.scheduler.core.dispatch.model_job import MODEL
+from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.ports.events import Submit
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.ports.events import StoreQuota, Submit
+from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.usage import BILLION, DAY_US, Cap, Spend
+from wsaios.scheduler.core.dispatch.cap_account import FIRST_CALLS
 
 
 @pytest.mark.parametrize("quota", [{"cost": 2}, {"tokens": 200}])
@@ -139,3 +141,16 @@ def test_a_model_that_a_cost_quota_cannot_limit_is_named_once():
     customers.set_quota(cost=2)
     customers.call(3)
     assert [fields["model"] for fields in customers.logged("no price")] == ["chat"]
+
+
+def test_only_a_tenants_own_running_calls_reserve_its_quota_also_after_a_rebuild():
+    rig = Rig((LaneSpec("default", 10), HandlerSpec(MODEL, "default")))
+    rig.step(StoreQuota(None, "acme", Cap(tokens=1000)))
+    rig.submit(*(NewTask(MODEL, b"{}", tenant=tenant) for tenant in ["other"] * 3 + ["acme"] * 5))
+    rig.rebuild()
+    rig.step()
+    slots = rig.core.executor.slots
+    assert (slots.attempts_of("other"), slots.attempts_of("acme")) == (3, FIRST_CALLS)
+    while rig.works:
+        rig.end()
+    assert slots.attempts_of("acme") == 0

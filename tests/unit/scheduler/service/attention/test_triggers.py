@@ -72,13 +72,14 @@ async def test_a_backfill_that_waits_for_a_regular_night_is_not_suggested_again(
     assert (await listed(night))[0].remedy.startswith("let its backfill finish")
 
 
-async def test_times_that_do_not_fit_into_one_backfill_get_one_command():
-    night = Nightly(OnCron("*/5 * * * *"))
+@pytest.mark.parametrize("schedule, commands", [("0 * * * *", 2), ("*/5 * * * *", 1)])
+async def test_each_outage_gets_a_command_if_all_their_times_fit_into_the_queue(schedule, commands):
+    night = Nightly(OnCron(schedule))
     for _ in range(2):
         night.restart(2 * DAY_US)
         night.finish_all()
     (item,) = await listed(night)
-    assert item.remedy.count("wsaios trigger backfill") == 1
+    assert item.remedy.count("wsaios trigger backfill") == commands
 
 
 async def test_skipped_times_that_only_the_historys_snapshot_has_are_listed_without_a_scheduler():
