@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import clean_up_promise, clean_ups, events, holds, order_keys, run, trees
+from tests.simulation import children, clean_up_promise, clean_ups, events, holds, order_keys, run, trees
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -29,6 +29,7 @@ def main() -> int:
     parser.add_argument("--events", action="store_true", help="the seeds of durable functions that cancel their waits")
     parser.add_argument("--order-keys", action="store_true", help="the seeds of tasks with order keys")
     parser.add_argument("--clean-ups", action="store_true", help="the seeds of durable functions that are cancelled")
+    parser.add_argument("--children", action="store_true", help="the seeds of calls whose requests are sent twice")
     asked = parser.parse_args()
     family = history if asked.remote else run
     turns = family.TURNS if asked.steps is None else asked.steps
@@ -42,6 +43,8 @@ def main() -> int:
     if asked.clean_ups:
         status = _run_counted(clean_ups, "--clean-ups", seeds, "no clean-up was skipped or doubled")
         return status or _run_counted(clean_up_promise, "--clean-ups", seeds, "every clean-up finished or was recorded")
+    if asked.children:
+        return _run_counted(children, "--children", seeds, "every step started one child")
     if asked.events:
         return _run_counted(events, "--events", seeds, "every event was read once or logged")
     return _run_holds(seeds) if asked.holds else _run(family, seeds, turns, asked.jobs)
