@@ -1,10 +1,9 @@
 """Cutting requests into pieces."""
 
-import msgspec
 import pytest
 
 from wsaios.definitions.transcripts import request_pieces
-from wsaios.definitions.transcripts.request_pieces import NODE, RequestCutter
+from wsaios.definitions.transcripts.request_pieces import PieceReader, RequestCutter
 from wsaios.kernel.task import HandlerSpec, ModelSpec
 from wsaios.kernel.transcript import decode_request
 
@@ -12,12 +11,32 @@ SPECS = {"model/m": HandlerSpec("model/m", "default", model=ModelSpec(embeds=Fal
 
 
 def texts_in(cut):
-    def expand(name):
-        if name.startswith(NODE):
-            return [text for inner in msgspec.msgpack.decode(cut.pieces[name]) for text in expand(inner)]
-        return [msgspec.json.decode(cut.pieces[name])["parts"][0]["content"]]
+    reader = PieceReader(cut.pieces.__getitem__)
+    return [reader.value(name)["parts"][0]["content"] for name in reader.names(decode_request(cut.record).messages)]
 
-    return [text for name in decode_request(cut.record).messages for text in expand(name)]
+
+@pytest.mark.parametrize("form", ["line {} of the notes\n", "第{}行，没有句号", "word "])
+def test_a_prompt_that_grows_shares_what_it_repeats(form):
+    cutter = RequestCutter({})
+    stored = {}
+    notes = ""
+    for turn in range(100):
+        notes += "".join(form.format(100 * turn + line) for line in range(100))
+        cut = cutter.cut("model/m", {"prompt": notes, "schema": {"description": notes}}, has_stages=False)
+        stored |= cut.pieces
+    assert texts_in(cut) == [notes]
+    assert PieceReader(stored.get).value(decode_request(cut.record).settings) == {"schema": {"description": notes}}
+    # Each turn stores the last chunk of both again. Whole copies would take 100 times the size of the notes.
+    assert sum(map(len, stored.values())) < 2 * (len(notes.encode()) + 100 * 8192)
+
+
+def test_long_instructions_that_begin_with_the_time_share_the_rest():
+    cutter = RequestCutter({})
+    rules = " ".join(f"Follow rule {number}." for number in range(5000))
+    stored = {}
+    for minute in range(20):
+        stored |= cutter.cut("model/m", {"prompt": f"{'!' * minute} {rules}"}, has_stages=False).pieces
+    assert sum(map(len, stored.values())) < 2 * len(rules)
 
 
 @pytest.mark.parametrize("window", [1000, 100])
@@ -60,7 +79,7 @@ def test_a_full_cache_is_emptied(monkeypatch):
     converted = []
     convert = request_pieces.messages_of
     monkeypatch.setattr(request_pieces, "messages_of", lambda item: converted.append(item) or convert(item))
-    monkeypatch.setattr(request_pieces, "_CACHE_BYTES", 10)
+    monkeypatch.setattr(request_pieces, "_CACHE_BYTES", 500)
     cutter = RequestCutter({})
     for prompt in ("a", "a", "a long prompt", "a", "a"):
         cutter.cut("model/m", {"prompt": prompt}, has_stages=False)

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from wsaios.definitions.transcripts.messages import answer_messages
-from wsaios.definitions.transcripts.request_pieces import ANSWER, INSTRUCTIONS, NODE
+from wsaios.definitions.transcripts.request_pieces import ANSWER, INSTRUCTIONS, PieceReader
 from wsaios.kernel.durable import StepRecord
 from wsaios.kernel.transcript import KeptRequest, Message, answer_key, decode_request, piece_key, request_key
 from wsaios.scheduler.service.transcripts.outline import Listed
@@ -42,7 +42,7 @@ class Conversations:
     def __init__(self, task: int, records: Mapping[str, bytes], steps: Iterable[Listed]) -> None:
         self._task = task
         self._records = records
-        self._names_in_node: dict[bytes, list[bytes]] = {}
+        self._pieces = PieceReader(lambda name: records[piece_key(task, name)])
         self._count = 0
         self._by_response: dict[str, ModelCall] = {}
         self._by_request: dict[int, list[ModelCall]] = defaultdict(list)
@@ -54,10 +54,10 @@ class Conversations:
 
     def added_messages(self, call: ModelCall) -> tuple[list[Message], int]:
         """Return the messages that a call adds to the one that it continues, and how many of that one's it drops."""
-        names = self._names(call.request.messages)
+        names = self._pieces.names(call.request.messages)
         if call.earlier is None:
             return self._messages(names), 0
-        had = set(self._names(call.earlier.request.messages))
+        had = set(self._pieces.names(call.earlier.request.messages))
         if not call.answer_at:
             return self._messages(name for name in names if not (name.startswith(INSTRUCTIONS) and name in had)), 0
         changed = [name for name in names[: call.answer_at] if name not in had]
@@ -72,10 +72,10 @@ class Conversations:
 
     def changed_settings(self, call: ModelCall) -> dict[str, Any]:
         """Return the settings that differ from those of the call that this one continues. A removed one is None."""
-        settings: dict[str, Any] = self._value(call.request.settings)
+        settings = self._pieces.value(call.request.settings)
         if call.request.previous_response and call.earlier is None:
             settings["previous_response_id"] = call.request.previous_response
-        earlier = {} if call.earlier is None else self._value(call.earlier.request.settings)
+        earlier = {} if call.earlier is None else self._pieces.value(call.earlier.request.settings)
         return {name: settings.get(name) for name in earlier | settings if earlier.get(name) != settings.get(name)}
 
     def _add(self, listed: Listed, request: KeptRequest) -> None:
@@ -84,7 +84,7 @@ class Conversations:
         result = msgspec.json.decode(encoded or b"null")
         output = answer_messages(result, step.spend.finish_reason if step.spend else None) if encoded else []
         call = self.calls[listed.id] = ModelCall(listed.id, step, request, output)
-        names = self._names(request.messages)
+        names = self._pieces.names(request.messages)
         if request.previous_response:
             call.earlier = self._by_response.get(request.previous_response)
         else:
@@ -112,23 +112,8 @@ class Conversations:
                 call.answer_at = at
                 return
 
-    def _names(self, folded: list[bytes]) -> list[bytes]:
-        """Return the names of the messages that these nodes and messages stand for."""
-        names = []
-        for name in folded:
-            if name.startswith(NODE) and name not in self._names_in_node:
-                self._names_in_node[name] = self._names(msgspec.msgpack.decode(self._piece(name)))
-            names += self._names_in_node.get(name, [name])
-        return names
-
     def _messages(self, names: Iterable[bytes]) -> list[Message]:
-        return [self._value(name) for name in names]
-
-    def _value(self, name: bytes) -> Any:
-        return msgspec.json.decode(self._piece(name))
-
-    def _piece(self, name: bytes) -> bytes:
-        return self._records[piece_key(self._task, name)]
+        return [self._pieces.value(name) for name in names]
 
 
 def _ended_before(call: ModelCall, others: Iterable[ModelCall]) -> list[ModelCall]:
