@@ -39,9 +39,10 @@ class MissingModels:
         elif state == State.FAILED.word:
             await self._lifecycle.drain()
             await self._put_back()
-            cause = "its model is declared with add_model, but a run has its own scheduler, which reads wsaios.toml"
+            cause = "its model is declared with add_model, but this run has its own scheduler, which doesn't see that"
+            advice = "replace the call with these lines in wsaios.toml, which your scheduler reads too, and run again"
             tables = "\n\n".join(self._tables.values())
-            raise InvalidInput(option("handler"), f"{cause}; put these lines there, and run it again:\n\n{tables}")
+            raise InvalidInput(option("handler"), f"{cause}; {advice}:\n\n{tables}")
 
     async def _put_back(self) -> None:
         replays = (self._ask(ActOn("replay", Scope("task", row), "")) for row in set(self._rows))
