@@ -22,7 +22,9 @@ def test_a_spent_quota_holds_only_that_customer_until_it_is_raised(tmp_path):
     for block in GUIDE:
         if block.file:
             (tmp_path / block.file).write_text(block.text, encoding="utf-8")
-    (larger_quota,) = (block.text for block in GUIDE if block.text.startswith("[access.quotas.acme]"))
+    (default_quota,) = (block.text for block in GUIDE if block.text.startswith('[access.quotas."*"]'))
+    with (tmp_path / "wsaios.toml").open("a", encoding="utf-8") as configuration:
+        configuration.write(f"\n{default_quota}")
     with model_service() as provider:
         provider.script = lambda _: Reply(200, chat("Yes").body | {"usage": USAGE_THAT_COSTS_21})
         environment = reader_environment(tmp_path) | provider.environment
@@ -46,6 +48,6 @@ def test_a_spent_quota_holds_only_that_customer_until_it_is_raised(tmp_path):
             until(lambda: re.search("acme.*quota|quota.*acme", log.read_text(encoding="utf-8")))
             assert re.search("acme.*quota|quota.*acme", run("doctor"))
 
-            with (tmp_path / "wsaios.toml").open("a", encoding="utf-8") as configuration:
-                configuration.write(f"\n{larger_quota}")
+            assert client.quota("acme").used.cost == 21
+            client.set_quota("acme", cost=50)
             assert held.result(timeout_s=60) == "Yes"
