@@ -43,9 +43,7 @@ def _item_of(handler: str, count: int, latest: list[Outcome]) -> AttentionItem:
     task_ids = [encode(outcome.id) for outcome in latest]
     what = f"{handler} has {amount(count, 'task')} that failed in the last 24 hours"
     if latest:
-        error = " ".join(str(latest[-1].failure).split())
-        shown = error if len(error) <= _MAX_ERROR_CHARS else f"{error[:_MAX_ERROR_CHARS]}…"
-        what += f"; the latest is {task_ids[-1]}, with {shown}"
+        what += f"; the latest is {task_ids[-1]}, with {_one_line(str(latest[-1].failure))}"
     listing = f"{list_command('failed', handler)} --state lost --since 24h"
     if len(latest) == count:
         replay = f"wsaios task replay {' '.join(task_ids)}"
@@ -53,3 +51,9 @@ def _item_of(handler: str, count: int, latest: list[Outcome]) -> AttentionItem:
         replay = f"{listing} --limit {MAX_LIST} --ids | xargs wsaios task replay"
     remedy = f"`{listing}` lists them; fix the cause, and run `{replay}`"
     return AttentionItem("failed_tasks", what, remedy, handler, task_ids)
+
+
+def _one_line(error: str) -> str:
+    """Shorten an error, and blank its control characters. It may quote a user, and is printed to a terminal."""
+    shortened = error if len(error) <= _MAX_ERROR_CHARS else f"{error[:_MAX_ERROR_CHARS]}…"
+    return "".join(character if character.isprintable() else " " for character in shortened)
