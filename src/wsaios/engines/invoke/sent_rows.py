@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.engines.invoke.registered import registration_named
+from wsaios.engines.invoke.warned import should_warn
 from wsaios.kernel.codec.hints import NO_HINT, Hint, decode_hints, encode_hints
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.task import MODEL
@@ -26,7 +27,6 @@ _ALL_SET: Final = (
     "in a row of a batch, the unset fields of {} count as set; send model_dump(by_alias=True, exclude_unset=True) "
     "in place of the model, or submit single tasks"
 )
-_warned: Final[set[tuple[str, str]]] = set()
 _encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
 
 
@@ -93,8 +93,7 @@ class _ModelCheck:
         return _described(single), _described(in_batch)
 
     def _warn(self, place: str, reason: str) -> None:
-        if (self._handler, reason) not in _warned:
-            _warned.add((self._handler, reason))
+        if should_warn("sent rows", self._handler, reason):
             logging.getLogger("wsaios").warning("%s will not get %s as it was sent: %s", self._handler, place, reason)
 
 

@@ -9,10 +9,10 @@ from typing import Any, Final, Literal, NamedTuple, get_args
 
 import msgspec
 
+from wsaios.engines.invoke.warned import should_warn
 from wsaios.kernel.codec.records import field_names, field_types
 from wsaios.kernel.codec.typed import members
 
-_MAX_WARNINGS: Final = 1000
 _MAX_FIELDS: Final = 10
 _MESSAGE: Final = (
     "the argument %r of %s does not fit its annotation (%s), so the handler gets a plain %s. If the model has changed "
@@ -20,7 +20,6 @@ _MESSAGE: Final = (
 )
 _MSGSPEC_MISSING: Final = re.compile(r"Object missing required field `([^`]*)`")
 _MSGSPEC_PATH: Final = re.compile(r" - at `\$([^`]*)`$")
-_warned: Final[set[tuple[str, str]]] = set()
 
 
 class _Rejected(NamedTuple):
@@ -34,9 +33,8 @@ def warn_of_unfit_argument(handler: str, parameter: str, options: Sequence[Any],
     This happens once in this process for each handler and parameter. The log gets only names that the classes declare,
     because an error's message and the keys of a dict may hold users' data.
     """
-    if (handler, parameter) in _warned or len(_warned) >= _MAX_WARNINGS:
+    if not should_warn("unfit arguments", handler, parameter):
         return
-    _warned.add((handler, parameter))
     with suppress(Exception):  # an unusual annotation must not fail the task
         if declared := _declared_names(options):
             rejected = [*_missing_dataclass_fields(options, value), *_rejected_fields(error, declared)]

@@ -7,7 +7,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator
 
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from wsaios import AsyncClient, Context, Scheduler
-from wsaios.engines.invoke.durable import unset_fields
+from wsaios.engines.invoke.warned import WARNED
 
 
 class Address(BaseModel):
@@ -40,8 +40,8 @@ class Sorted(BaseModel):
 
 
 @pytest.fixture(autouse=True)
-def no_earlier_warnings(monkeypatch):
-    monkeypatch.setattr(unset_fields, "_warned", set())
+def no_earlier_warnings():
+    WARNED.clear()
 
 
 def described(value):

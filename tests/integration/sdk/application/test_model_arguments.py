@@ -30,6 +30,7 @@ from tests.integration.sdk.application import refunds
 from tests.integration.sdk.application.refunds import ARRIVED, SENT, PartialRefund, Refund, refund
 from tests.polling import TIMEOUT_S
 from wsaios.engines.invoke import sent_arguments
+from wsaios.engines.invoke.warned import WARNED
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.scheduler.requests import SubmitOne
@@ -37,8 +38,8 @@ from wsaios.sdk.embedded.scheduler import view_of
 
 
 @pytest.fixture
-async def scheduler(monkeypatch):
-    monkeypatch.setattr(sent_arguments, "_warned", set())
+async def scheduler():
+    WARNED.clear()
     sent_arguments._checked_traits.cache_clear()  # noqa: SLF001
     async with refunds.scheduler_on("sqlite:///:memory:") as running:
         yield running

@@ -12,13 +12,14 @@ from tests.integration.sdk.application import refunds
 from tests.integration.sdk.application.refunds import SENT, PartialRefund, Refund
 from tests.polling import TIMEOUT_S
 from wsaios.engines.invoke import registered, sent_rows
+from wsaios.engines.invoke.warned import WARNED
 
 ROWS = [{"request": request} for request in (Refund(order=1), Refund(order=2), SENT, SENT)]
 
 
 @pytest.fixture
 async def scheduler(tmp_path, monkeypatch):
-    monkeypatch.setattr(sent_rows, "_warned", set())
+    WARNED.clear()
     monkeypatch.setattr(registered, "_REGISTERED", WeakKeyDictionary())
     async with refunds.scheduler_on(f"sqlite:///{tmp_path}/work.db") as running:
         yield running

@@ -2,13 +2,14 @@ import pytest
 
 from tests.acceptance.model_service import model_service
 from wsaios import Scheduler
-from wsaios.sdk.clients import block, matching, transport
+from wsaios.engines.invoke.warned import WARNED
+from wsaios.sdk.clients import matching, transport
 
 
 @pytest.fixture(autouse=True)
 def first_in_process(monkeypatch):
     """Forget the warnings and keys of other tests."""
-    monkeypatch.setattr(block, "_warned", set())
+    WARNED.clear()
     monkeypatch.setattr(transport, "_key_hashes", {})
 
 

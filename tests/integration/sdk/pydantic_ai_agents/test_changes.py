@@ -10,7 +10,7 @@ from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from tests.integration.engines.durable.helpers import run, twice
 from tests.polling import eventually
 from wsaios import Context, Scheduler
-from wsaios.engines.invoke.durable.replay import changed_arguments
+from wsaios.engines.invoke.warned import WARNED
 from wsaios.kernel.errors import TaskFailed
 from wsaios.sdk.pydantic_ai import Approvals, Durability, durable
 
@@ -90,8 +90,8 @@ async def test_a_loop_with_live_data_in_its_prompts_resumes(scheduler, before, a
 
 
 @pytest.mark.parametrize("after, is_logged", [("B", True), ("B C", True), ("A B", False), ("X Y", False)])
-async def test_a_move_that_looks_like_a_clock_is_logged(scheduler, caplog, monkeypatch, after, is_logged):
-    monkeypatch.setattr(changed_arguments, "_warned", set())
+async def test_a_move_that_looks_like_a_clock_is_logged(scheduler, caplog, after, is_logged):
+    WARNED.clear()
     loop_that_starts_twice(scheduler, runs_of("A B"), runs_of(after))
 
     await run(scheduler, "twice")
@@ -100,8 +100,8 @@ async def test_a_move_that_looks_like_a_clock_is_logged(scheduler, caplog, monke
 
 
 @pytest.mark.parametrize("after, is_logged", [(("B", 1), True), (("A", 1), False), (("A", 2), False)])
-async def test_a_run_with_the_answers_to_another_prompt_is_logged(scheduler, caplog, monkeypatch, after, is_logged):
-    monkeypatch.setattr(changed_arguments, "_warned", set())
+async def test_a_run_with_the_answers_to_another_prompt_is_logged(scheduler, caplog, after, is_logged):
+    WARNED.clear()
     seen = loop_that_starts_twice(scheduler, [("A", 1)], [after])
 
     await run(scheduler, "twice")

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 from pydantic import BaseModel, ConfigDict, model_validator
 
-from wsaios.engines.invoke import unfit_arguments
 from wsaios.engines.invoke.annotations import Conversion
+from wsaios.engines.invoke.warned import WARNED
 
 PRIVATE = "account5550123"
 
@@ -47,8 +47,8 @@ class Note(msgspec.Struct):
 
 
 @pytest.fixture(autouse=True)
-def nothing_logged_yet(monkeypatch):
-    monkeypatch.setattr(unfit_arguments, "_warned", set())
+def nothing_logged_yet():
+    WARNED.clear()
 
 
 @pytest.mark.parametrize(

@@ -9,16 +9,15 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from wsaios.engines.invoke.warned import should_warn
 from wsaios.kernel.codec.hints import Hint
 from wsaios.kernel.codec.records import ROOT, SCALARS, field_names, field_value, fields_set
 
 _ITEM: Final = "[...]"
-_MAX_WARNINGS: Final = 1000
 _MESSAGE: Final = (
     "in %s, the unset field %s counts as set, so exclude_unset keeps it; avoid sets of models, and serializers or "
     "validators that rearrange them"
 )
-_warned: Final[set[tuple[str, str]]] = set()
 
 
 def unset_in(value: Any) -> Counter[str]:
@@ -57,8 +56,7 @@ def now_set(unset: Counter[str], back: Any) -> list[str]:
 def warn_of_set_fields(source: str, places: Iterable[str]) -> None:
     """Log each place of a step's result or an event, once in this process."""
     for place in places:
-        if (source, place) not in _warned and len(_warned) < _MAX_WARNINGS:
-            _warned.add((source, place))
+        if should_warn("set fields", source, place):
             logging.getLogger("wsaios").warning(_MESSAGE, source, place.removeprefix("."))
 
 
