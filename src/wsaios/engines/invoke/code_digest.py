@@ -18,6 +18,7 @@ from types import BuiltinMethodType, CodeType, FunctionType, SimpleNamespace
 from typing import Any, Final
 from uuid import UUID
 
+from wsaios.engines.invoke.closures import closure_of
 from wsaios.engines.invoke.data_content import MAX_ITEMS, content_of, is_data
 
 _SCALARS: Final = (
@@ -146,9 +147,7 @@ class _Walk:
         named = dict(function.__kwdefaults__ or {})
         positional = code.co_varnames[: code.co_argcount]
         named.update(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
-        for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-            with suppress(ValueError):  # the variable has no value yet
-                named[name] = cell.cell_contents
+        named.update(closure_of(function))
         for nested_code in _codes(code):
             instructions = list(dis.get_instructions(nested_code))
             self._note_changes(nested_code, instructions)
