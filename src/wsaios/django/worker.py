@@ -16,6 +16,7 @@ from wsaios.django.ledgers import is_test_run
 from wsaios.django.results import ASYNC_HANDLER, HANDLER, Call, argument_mismatch, class_path_of, set_fields
 from wsaios.django.tasks_api import InvalidTask, base, normalize_json, package, signals
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import attempts_of
 from wsaios.engines.invoke.failures import store_kind_as
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.django_connections import close_dropped_connections
@@ -109,7 +110,7 @@ def _record_success(result: Any, value: object) -> None:
 def _record_failure(result: Any, error: BaseException, context: Context) -> bool:
     """Note an exception, and return whether the task fails because of it. Otherwise it runs again."""
     store_kind_as(error, class_path_of(error).removeprefix("builtins."))
-    is_last = context._is_last_attempt()  # noqa: SLF001  # not part of its public API
+    is_last = attempts_of(context)[0].last
     if isinstance(error, RetryAfter) or not (is_last or isinstance(error, GiveUp)):
         return False
     text = "".join(traceback.format_exception(error))

@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import add_charge
 from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.endpoints.failover import on_unanswered
 from wsaios.inference.formats.endings import may_be_incomplete
@@ -124,7 +125,7 @@ class Meter:
                 self._reasons[given.row] = answer.finish_reason
             if unanswered or self._remote:
                 answer = _completed(answer, given, pieces, reported=known, broken=unanswered)
-            self._context._charge(given.row, self._charge_of(answer))  # noqa: SLF001  # not public
+            add_charge(self._context, given.row, self._charge_of(answer))
 
     def _charge_of(self, answer: ModelOutput) -> Charge:
         """Return a request's counts, with no kind exceeding the total that includes it."""

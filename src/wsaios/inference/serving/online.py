@@ -1,7 +1,5 @@
 """Send the answers of online calls straight to their callers, without storing them in the ledger."""
 
-# ruff: noqa: SLF001  # emitting is not part of the public API of `Context`
-
 import asyncio
 import secrets
 import time
@@ -11,6 +9,7 @@ from typing import Any
 import msgspec
 
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import is_row_cancelled, send_chunk
 from wsaios.inference.backend import Instance
 from wsaios.inference.formats.chunks import ChunkWriter, stream_writer
 from wsaios.inference.formats.collected_streams import packed, request_to_collect
@@ -31,7 +30,7 @@ class _Sender:
         self._address = address
 
     def send(self, document: object) -> None:
-        self._context._emit(self._row_index, self._address, self.sent, msgspec.json.encode(document))
+        send_chunk(self._context, self._row_index, self._address, self.sent, msgspec.json.encode(document))
         self.sent += 1
 
     def result(self) -> object:
@@ -153,7 +152,7 @@ class OnlineRows:
             if reply is not None and reply.stream is not None:
                 choice = input_index - first_inputs[row_index]
                 reply.stream.text(choice, text)
-            return not self._context._is_cancelled(row_index)
+            return not is_row_cancelled(self._context, row_index)
 
         return on_piece
 

@@ -2,8 +2,10 @@
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from http import HTTPStatus
 
+from wsaios.engines.invoke.context_internals import write_piece
 from wsaios.inference.openai.errors import ApiError, ConnectionDropped, ResponseTimeout
 from wsaios.inference.pool import Pool
 from wsaios.inference.preview import Preview, current_preview
@@ -54,7 +56,7 @@ def _previews_of(call: HandlerCall, inputs: Sequence[ModelInput]) -> dict[int, P
             continue
         attempt = call.attempts[given.row]
         if attempt.stream_to is not None:
-            write = call.context._write_piece  # noqa: SLF001  # not public
+            write = partial(write_piece, call.context)
             previews[index] = Preview(given.row, attempt.stream_to.name, write, must_stream=attempt.must_stream)
         elif attempt.must_stream:
             previews[index] = Preview(given.row, "", lambda _row, _piece: None, must_stream=True)

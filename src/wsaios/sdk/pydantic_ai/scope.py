@@ -11,6 +11,7 @@ from typing import Final
 from pydantic_ai.exceptions import UserError
 
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import journal_of
 from wsaios.engines.invoke.durable.journal import Journal
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.agents.running_steps import INSIDE
@@ -32,7 +33,7 @@ class Scope:
     @property
     def journal(self) -> Journal:
         """The steps of the handler."""
-        return self.context._steps()  # noqa: SLF001  # not part of its public API
+        return journal_of(self.context)
 
     def warn(self, problem: str) -> None:
         """Warn about an agent that lacks `Durability`."""
