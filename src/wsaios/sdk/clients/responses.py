@@ -8,7 +8,6 @@ import msgspec
 from wsaios.engines.invoke.durable.errors import reports
 from wsaios.inference.formats.chunks import stream_writer
 from wsaios.inference.formats.native_messages import NATIVE_MESSAGE
-from wsaios.inference.formats.requests import CHAT, RESPONSES
 from wsaios.inference.formats.responses import error_response
 from wsaios.inference.messages_api.errors import error_type
 from wsaios.inference.messages_api.from_chat import TranslatedAnswer
@@ -17,14 +16,13 @@ from wsaios.kernel.durable import MAX_COST_REACHED
 from wsaios.kernel.errors import TaskFailed
 from wsaios.sdk.clients.http_library import httpx
 from wsaios.sdk.clients.request_parts import digest
-from wsaios.sdk.clients.requests import MESSAGES, ModelRequest
+from wsaios.sdk.clients.requests import ModelRequest
 
 
 class _Identified(msgspec.Struct):
     id: Any = None
 
 
-_ID_PREFIXES: Final = {CHAT: "chatcmpl-", RESPONSES: "resp_"}
 _decode_id: Final = msgspec.json.Decoder(_Identified).decode
 
 
@@ -36,14 +34,15 @@ def response_to(request: ModelRequest, result: bytes, key: str) -> tuple[httpx.R
     Raises:
         UnusableAnswer: the result cannot be translated to Anthropic's format.
     """
+    route = request.route
     is_streamed = request.streaming.get("stream")
-    if request.url == MESSAGES:
+    if route.is_translated:
         message, events = _as_message(request, msgspec.json.decode(result), digest(key))
         response = _stream(list(map(_event, events))) if is_streamed else _whole(msgspec.json.encode(message))
         return response, message.get("id")
     answer_id = _decode_id(result).id
-    if not answer_id and request.url in _ID_PREFIXES:
-        answer_id = _ID_PREFIXES[request.url] + digest(key)
+    if not answer_id and route.id_prefix:
+        answer_id = route.id_prefix + digest(key)
         result = msgspec.json.encode(msgspec.json.decode(result) | {"id": answer_id})
     if not is_streamed:
         return _whole(result), answer_id
@@ -51,13 +50,13 @@ def response_to(request: ModelRequest, result: bytes, key: str) -> tuple[httpx.R
     lines: list[bytes] = []
     stream_writer(
         lambda chunk: lines.append(_event(chunk)),
-        request.url,
+        route.url,
         request.body | request.streaming,
         model=answer.get("model") or request.model,
         unique=str(answer_id).removeprefix("chatcmpl-"),
         created_s=answer.get("created") or 0,
     ).finish(answer)
-    return _stream([*lines, b"data: [DONE]\n\n"] if request.url == CHAT else lines), answer_id
+    return _stream([*lines, route.stream_end]), answer_id
 
 
 def failure_response(sent: httpx.Request, error: Exception) -> httpx.Response:
