@@ -5,15 +5,25 @@ Without this, a lane full of parent tasks would deadlock, waiting for children t
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Final
+from contextvars import ContextVar
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
-from wsaios.engines.invoke.execution import CALL, Execution, SlotReleasingLane
+from wsaios.engines.invoke import current_call
+from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.owner import OWNER
 
-__all__ = ["CALL", "releasing_slot", "set_keep_slot"]
 
+class SlotReleasingLane(Protocol):
+    """A lane whose calls can release their slots while they await other tasks."""
+
+    def track_wait(self, run: Execution, *, waiting: bool) -> None:
+        """Record the start or end of one await on other tasks."""
+
+
+CALL: Final[ContextVar[tuple[SlotReleasingLane | None, Execution] | None]] = current_call.CALL
+"""The call that the current code belongs to, and what tracks its waits, if anything does."""
 _NOTHING: Final = nullcontext()
 
 

@@ -320,7 +320,7 @@ async def test_a_removed_step_that_cannot_have_changed_the_values_keeps_the_appr
     assert await task.result(LIMIT_S) == "first answer"
 
 
-@pytest.mark.parametrize("beside", ["child", "sibling", "parent"])
+@pytest.mark.parametrize("beside", ["child", "sibling", "parent", "earlier sibling"])
 async def test_work_beside_a_wait_may_fall_behind_it_after_a_restart(scheduler, beside):
     clock = count()
     is_first = iter([True, False])
@@ -340,10 +340,13 @@ async def test_work_beside_a_wait_may_fall_behind_it_after_a_restart(scheduler, 
             await context.step("upload", lambda: "url")
             uploaded.set()
 
-        async def ask():
-            await context.step("draft", draft)
+        async def wait():
             await context.wait_for("approval", show={"at": next(clock)})
             answered.set()
+
+        async def ask():
+            await context.step("draft", draft)
+            await (asyncio.create_task(wait()) if beside == "earlier sibling" else wait())
 
         in_task, inline = (ask, upload) if beside == "parent" else (upload, ask)
         other = asyncio.create_task(in_task())

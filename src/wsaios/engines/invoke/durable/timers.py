@@ -8,7 +8,7 @@ from contextvars import Context
 from functools import lru_cache
 from typing import Any, Final
 
-from wsaios.engines.invoke.execution import CALL
+from wsaios.engines.invoke.current_call import CALL
 
 _SCANS_PER_S: Final = 20
 

@@ -1,0 +1,7 @@
+"""The context variable that says which call the current code belongs to."""
+
+from contextvars import ContextVar
+from typing import Any, Final
+
+CALL: Final[ContextVar[tuple[Any, Any] | None]] = ContextVar("wsaios_call", default=None)
+"""The lane and the `Execution`. Importing their types would make a cycle, so `slot_release.CALL` adds them."""
