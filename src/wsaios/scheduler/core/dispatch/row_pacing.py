@@ -18,10 +18,13 @@ from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 FIRST_LIMIT: Final = 64
-DOUBLE_US: Final = 500_000
-"""How long a batch's models must have had room, while rows were held, before its limit is doubled."""
-DOUBLE_WITHOUT_CALLS_US: Final = 50_000
-"""The same until its first model call. A function that calls no model fills a lane of 1,000 slots in 0.2 s."""
+_TICK_US: Final = 50_000
+_TICKS_TO_DOUBLE: Final = 10
+"""The limit doubles after so many ticks in which rows were held although their models had room.
+
+Before a batch's first model call it doubles at every tick, so a function that calls none fills 1,000 slots in 0.2 s. A
+late tick counts only once, because more rows would not help a scheduler that is short of CPU time.
+"""
 STALL_US: Final = 2_000_000
 ROWS_PER_STALL: Final = 32
 """So many more rows may start for each `STALL_US` in which the oldest waiting call has not started."""
@@ -34,17 +37,32 @@ class _Pace(msgspec.Struct):
     Attributes:
         limit: The most working rows and waiting calls together, unless a model has stalled.
         has_called: A model call below the batch has waited, or a model has been loaded for one.
-        room_since_us: Since when rows have been held although few calls wait; None if that is not so.
+        ticks: The ticks that have begun since the limit last changed, or since many calls last waited.
+        tick_ends_us: When the last of them ends.
         oldest_call: The smallest id of a call at the front of a window.
         oldest_since_us, ended_before: The time, and the number of finished rows, when it became that call.
     """
 
     limit: int = FIRST_LIMIT
     has_called: bool = False
-    room_since_us: int | None = None
+    ticks: int = 0
+    tick_ends_us: int = 0
     oldest_call: int = 0
     oldest_since_us: int = 0
     ended_before: int = 0
+
+    def grow(self, now_us: int) -> int:
+        """Note that rows are held although their models have room. Return by how much that raises the limit."""
+        if now_us < self.tick_ends_us:
+            return 0
+        added = 0
+        if self.ticks >= (_TICKS_TO_DOUBLE if self.has_called else 1):
+            added = self.limit
+            self.limit += added
+            self.ticks = 0
+        self.ticks += 1
+        self.tick_ends_us = now_us + _TICK_US
+        return added
 
 
 class RowPacing:
@@ -101,27 +119,20 @@ class RowPacing:
         pace = self._pace_of(batch)
         calls = self._windows_of_calls(batch) if "started_work" in batch.meta else []
         is_loading = self._expected is not None and self._expected.loading
-        pace.has_called |= bool(calls) or is_loading
+        if not pace.has_called and (calls or is_loading):
+            pace = self._paces[batch.id] = _Pace(has_called=True)
         if not pace.has_called and (self._expected is None or pace.limit > lane_slots):
             return MANY
         waiting = sum(map(self._count_calls, calls))
         is_busy = is_loading or waiting > pace.limit // 4
         if is_busy:
-            pace.room_since_us = None
+            pace.ticks = 0
         room = pace.limit + self._rows_beside_stall(batch, calls) - waiting - self._count_working_rows(window)
-        if room > 0:
-            return room
-        if is_busy:
-            self.check_at_us[window.shard.id] = now_us + STALL_US
-            return 0
-        pace.room_since_us = pace.room_since_us or now_us
-        double_at_us = pace.room_since_us + (DOUBLE_US if pace.has_called else DOUBLE_WITHOUT_CALLS_US)
-        if now_us < double_at_us:
-            self.check_at_us[window.shard.id] = double_at_us
-            return 0
-        pace.limit *= 2
-        pace.room_since_us = None
-        return self._room(batch, window)
+        if room <= 0 and not is_busy:
+            room += pace.grow(now_us)
+        if room <= 0:
+            self.check_at_us[window.shard.id] = now_us + STALL_US if is_busy else pace.tick_ends_us
+        return max(0, room)
 
     def _pace_of(self, batch: Batch) -> _Pace:
         if batch.id not in self._paces:

@@ -131,6 +131,23 @@ def test_short_pauses_of_the_model_do_not_add_up_to_a_higher_limit():
     assert rows.run().peak <= MOST_IN_PROGRESS
 
 
+def test_the_limit_starts_again_when_the_first_calls_arrive():
+    rows = Rows(600, lambda number: [14 if number < 4 * FIRST_LIMIT else 1, CHAT]).add()
+    rows.run(lambda: len(rows.finished) >= 300)
+    assert rows.peak >= 4 * FIRST_LIMIT
+    assert len(rows.in_progress) <= MOST_IN_PROGRESS
+
+
+def test_a_scheduler_that_was_held_up_does_not_raise_the_limit():
+    rows = Rows(400, lambda _: [5, CHAT]).add()
+    rows.step(ExpectModelCalls(loading=True))
+    rows.step(ExpectModelCalls())
+    for _ in range(5):
+        rows.now_us += 1_000_000
+        rows.tick()
+    assert rows.peak == FIRST_LIMIT
+
+
 def test_rows_that_work_on_after_their_call_count_towards_the_limit():
     rows = Rows(400, lambda _: [CHAT, 10**6]).add()
     rows.run(lambda: rows.now_us > NOW_US + 400_000)
