@@ -70,7 +70,7 @@ function answerView(entry, tools) {
 /** Show what a wait asks. Nothing is folded while it is open, since an approval covers only what the person saw. */
 function question({ show, tool, state }) {
   const isOnlyCall = tool && isObject(show) && Object.keys(show).every((name) => ["tool", "arguments"].includes(name));
-  const shown = isOnlyCall ? show.arguments : show;
+  const shown = isOnlyCall ? (show.arguments ?? null) : show;
   return shown !== null && (state === "waiting" ? valueView(shown) : briefValue(shown));
 }
 
