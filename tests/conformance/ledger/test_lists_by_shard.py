@@ -69,6 +69,13 @@ def test_model_calls_can_be_left_out(owner, budget):
     assert [view.shard.handler for view in views] == ["x", "y", "model", "model0", "Model/m"]
 
 
+def test_a_task_behind_many_model_calls_is_found_without_scanning_them(owner):
+    owner.write(shards=[shard(2, handler="model/m"), shard(3, handler="x")])
+    owner.add(*(task(number, shard=2) for number in range(1, 100)), task(100, shard=3))
+    views, _ = owner.ledger.reads().task_scan(TaskFilter(model_calls=False), 0, 1, 8, 10_000)
+    assert [view.row.id for view in views] == [100]
+
+
 def test_a_ledger_gives_the_same_lists_and_totals_before_it_has_the_indexes(lasting, monkeypatch):
     random = Random(2)
     with monkeypatch.context() as older:

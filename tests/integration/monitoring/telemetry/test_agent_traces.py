@@ -153,3 +153,16 @@ async def test_the_children_of_a_task_without_a_trace_start_none(traced, collect
     assert set(roots) == {"task ask"}
     assert len(roots) < 30
     assert len(collector.named("chat chat")) == 2 * len(roots)
+
+
+async def test_work_that_a_task_without_a_trace_submits_is_sampled_by_itself(traced, collector):
+    async def submit() -> None:
+        await (await scheduler.submit("model/chat", {"prompt": "a"})).result()
+        await (await scheduler.submit_many("model/chat", [{"prompt": "b"}])).wait()
+
+    async with traced(ratio=0.5) as scheduler:
+        scheduler.add_handler("submit", submit)
+        tasks = [await scheduler.submit("submit") for _ in range(80)]
+        await asyncio.gather(*(task.result() for task in tasks))
+    roots = {line for line in tree(collector.spans) if not line.startswith(" ")}
+    assert roots == {"task submit", "task model/chat", "batch model/chat"}
