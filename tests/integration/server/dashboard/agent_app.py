@@ -65,7 +65,7 @@ async def agent(context, calls: list, instructions: str = "Be brief.", name: str
 
 @scheduler.handler()
 async def two_agents(context):
-    await asyncio.gather(*(agent(context, [["unmarked", {}]], name, name) for name in ("first", "second")))
+    await asyncio.gather(*(agent(context, [["look_up", {"order": "A1"}]], name, name) for name in ("first", "second")))
 
 
 @scheduler.handler()

@@ -67,6 +67,7 @@ def test_an_approval_is_answered_in_its_place_and_the_page_follows_the_task(page
     expect(description).to_be_visible()
     expect(page.locator(".waits-for-you")).to_be_hidden()
     assert page.locator("[data-role=tool]").count() == 0
+    expect(page.locator(".conversation-tag:visible")).to_have_count(0)
     assert "@" not in page.inner_text(".run-timeline")
 
     press(page, "Raw steps")
@@ -111,9 +112,9 @@ def test_an_ordinary_function_has_the_same_timeline(page, key, http):
 
 def test_parallel_conversations_are_told_apart(page, key, http):
     open_task(page, key, submit(http, "two_agents"))
-    tags = page.locator(".conversation-number:visible")
-    expect(tags).to_have_count(4)
-    assert sorted(tags.all_text_contents()) == ["Conversation 1"] * 2 + ["Conversation 2"] * 2
+    tags = page.locator(".conversation-tag:visible")
+    expect(tags).to_have_count(6)
+    assert sorted(tags.all_text_contents()) == [*["Conversation 1"] * 2, *["Conversation 2"] * 2, "first", "second"]
 
 
 def test_a_long_transcript_is_drawn_page_by_page_and_its_timeline_leads_to_any_turn(page, key, http):
@@ -123,7 +124,7 @@ def test_a_long_transcript_is_drawn_page_by_page_and_its_timeline_leads_to_any_t
     page.route(re.compile(r"/transcript\?.*cursor="), lambda route: later_pages.append(route))  # noqa: PLW0108
     with page.expect_request(re.compile("cursor=")):
         open_task(page, key, task)
-    expect(page.locator(".transcript")).to_contain_text("Loaded 60 of 81 entries")
+    expect(page.locator(".transcript")).to_contain_text("Loaded 20 of 81 entries")
     later_pages[0].continue_()
     expect(labels(page)).to_have_count(81)
     page.locator(".run-timeline button").nth(71).click()

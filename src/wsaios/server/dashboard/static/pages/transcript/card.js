@@ -104,7 +104,8 @@ export function transcriptCard(id, signal) {
     drawNotice(entries.filter((entry) => entry.event));
     if (!entries.length) return;
     const shown = viewsOf(entries);
-    const hasSeveral = entries.some((entry) => entry.conversation > 1);
+    const names = new Set(entries.map((entry) => entry.conversation_name).filter(Boolean));
+    const hasSeveral = names.size > 1 || entries.some((entry) => entry.conversation > 1);
     conversation.classList.toggle("several", hasSeveral);
     arrange(
       conversation,

@@ -33,6 +33,9 @@ export const costOf = ({ usage }) => (usage && usage.calls > usage.unpriced ? co
 function entryHeader(entry, status) {
   const { usage } = entry;
   const subject = entry.model ?? entry.handler;
+  const conversation = [entry.conversation && t("Conversation {0}", entry.conversation), entry.conversation_name]
+    .filter(Boolean)
+    .join(" · ");
   const figures = [
     usage?.tokens > 0 && t("{0} tokens in, {1} out", number(usage.input_tokens), number(usage.output_tokens)),
     costOf(entry),
@@ -45,7 +48,7 @@ function entryHeader(entry, status) {
     { class: "entry-header" },
     h("h3", { title: entry.name }, h("small", {}, kindName(entry.kind)), " ", entry.label),
     subject && subject !== entry.label.split("#")[0] && h("small", {}, subject),
-    entry.conversation && h("small", { class: "conversation-number" }, t("Conversation {0}", entry.conversation)),
+    conversation && h("small", { class: "conversation-tag" }, conversation),
     status,
     h(
       "div",
