@@ -28,7 +28,7 @@ IN_COMMAND_LINES = {
     "engines/ray/pool.py": {"--lane"},
     "sdk/copies/idle_warning.py": {"--app", "--copy"},
     "sdk/embedded/scheduler.py": {"--app"},
-    "sdk/worker.py": {"--app"},
+    "sdk/worker.py": {"--app", "--slots"},
     "ledger/ownership.py": {"--app", "--copy"},
     "ledger/sqlite/connection.py": {"--ledger"},
     "scheduler/core/triggers/gaps.py": {"--from", "--to"},
