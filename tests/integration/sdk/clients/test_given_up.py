@@ -7,7 +7,15 @@ from contextlib import suppress
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.sdk.clients.helpers import approvals_of, ask, failure_of, run_twice, start, start_twice
+from tests.integration.sdk.clients.helpers import (
+    approvals_of,
+    ask,
+    async_client,
+    failure_of,
+    run_twice,
+    start,
+    start_twice,
+)
 from tests.polling import eventually
 from wsaios import Context
 from wsaios.clients import durable
@@ -176,6 +184,22 @@ async def test_the_loser_of_a_hedged_request_loses_again_after_a_wait(scheduler,
 
     assert await task.result(LIMIT_S) == wait.show == "QUICK"
     assert (len(service.requests), warnings()) == (2, [])
+
+
+async def test_a_loser_is_recorded_before_the_next_request_can_suspend_the_function(scheduler, service, slow_answer):
+    async def handler(context: Context):
+        with durable(context):
+            client = async_client()
+            await ask("first", client=client)
+            loser = asyncio.create_task(ask("slow", client=client))
+            await eventually(lambda: service.requests[1:])
+            loser.cancel()
+            await ask("slow", "Try harder", client=client)
+
+    task = await start(scheduler, handler)
+    await eventually(lambda: service.requests[2:])
+
+    assert sum(made.name.endswith(" (cancelled)") for made in await task.steps()) == 1
 
 
 @pytest.mark.usefixtures("no_catch_up")
