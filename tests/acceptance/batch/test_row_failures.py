@@ -113,6 +113,12 @@ def test_the_lower_of_running_and_the_models_own_limit_applies(job, given, decla
     assert calls["most"] == 2
 
 
+def test_a_limit_that_cannot_apply_to_the_calls_gives_a_warning(job):
+    job.rows("a")
+    job.run("reply", "--then", "model/chat", "--running", "2")
+    assert "model/chat is also a stage of this batch, so --running does not limit" in job.output
+
+
 def test_the_rate_applies_to_the_calls(job):
     job.rows("a")
     with job.started("reply", "--rate", "1/h") as program:
