@@ -111,6 +111,9 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "send_goal_feedback": ({"task_id": secrets["task_id"], "values": {"rank": 1}}, {404}),
         "add_goal": (goal | {"tenant": tenant}, {403}),
         "set_limits": ({"limits": [{"on": f"tenant:{tenant}"}]}, {403}),
+        "get_quota": (None, {403}),
+        "set_quota": ({"cost": 1}, {403}),
+        "remove_quota": (None, {403}),
         "set_policy": ({"policy": "fcfs"}, {403}),
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
         "flush": (None, {204}),
@@ -129,7 +132,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         body, statuses = attempts.get(operation["operationId"], (None, {404} if "{" in template else {200}))
         if operation["tags"][0] in {"state", "relations", "rules"}:
             body, statuses = GLOBAL_BODIES.get(operation["operationId"]), {403}
-        path = template.format(**secrets, worker="w", number=1, key="site", entity="site")
+        path = template.format(**secrets, tenant=tenant, worker="w", number=1, key="site", entity="site")
         if operation["operationId"] == "upload_batch":
             form = {"handler": "echo", "options": f'{{"tenant": "{tenant}"}}'}
             response, statuses = other.post(path, files={"file": ("a.csv", "a\n1\n")}, data=form), {403}

@@ -96,6 +96,7 @@ def test_a_limit_that_the_file_sets_later_wins_with_a_warning_until_it_is_remove
     customers.set_quota(cost=3)
     customers.configure({"acme": {"cost": 1}})
     customers.call(5)
+    customers.configure({"acme": {"cost": 1}})
     assert customers.answered == {"acme": 1}
     assert [fields["tenant"] for fields in customers.logged("configuration overrides")] == ["acme"]
     assert "wsaios.toml" in customers.spent()[0].remedy

@@ -138,9 +138,10 @@ async def test_pruned_tasks_are_not_listed():
     assert await listed(rig) == []
 
 
-async def test_replaying_a_task_that_was_not_counted_leaves_the_number_alone():
+async def test_replaying_a_task_that_is_no_longer_counted_leaves_the_number_alone():
     rig = Rig()
-    (cancelled,) = rig.submit(NewTask("echo", b"{}"))
+    (cancelled,) = fail(rig)
+    replay(rig, cancelled)
     rig.ask(lambda token: Act(token, "cancel", Scope("task", cancelled)))
     fail(rig)
     replay(rig, cancelled)
