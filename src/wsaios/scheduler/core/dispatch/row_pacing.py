@@ -11,6 +11,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.limit import MANY
 from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import ExpectModelCalls
+from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.stage import queue_of
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.task import MODEL, Batch, Flag, Task
@@ -38,7 +39,7 @@ class _Pace(msgspec.Struct):
         limit: The most working rows and waiting calls together, unless a model has stalled.
         has_called: A model call below the batch has waited, or a model has been loaded for one.
         ticks: The ticks that have begun since the limit last changed, or since many calls last waited.
-        tick_ends_us: When the last of them ends.
+        tick_ends_us: When the last of them ends; None until the commit in which it began is durable.
         oldest_call: The smallest id of a call at the front of a window.
         oldest_since_us, ended_before: The time, and the number of finished rows, when it became that call.
     """
@@ -46,23 +47,10 @@ class _Pace(msgspec.Struct):
     limit: int = FIRST_LIMIT
     has_called: bool = False
     ticks: int = 0
-    tick_ends_us: int = 0
+    tick_ends_us: int | None = 0
     oldest_call: int = 0
     oldest_since_us: int = 0
     ended_before: int = 0
-
-    def grow(self, now_us: int) -> int:
-        """Note that rows are held although their models have room. Return by how much that raises the limit."""
-        if now_us < self.tick_ends_us:
-            return 0
-        added = 0
-        if self.ticks >= (_TICKS_TO_DOUBLE if self.has_called else 1):
-            added = self.limit
-            self.limit += added
-            self.ticks = 0
-        self.ticks += 1
-        self.tick_ends_us = now_us + _TICK_US
-        return added
 
 
 class RowPacing:
@@ -129,10 +117,31 @@ class RowPacing:
             pace.ticks = 0
         room = pace.limit + self._rows_beside_stall(batch, calls) - waiting - self._count_working_rows(window)
         if room <= 0 and not is_busy:
-            room += pace.grow(now_us)
+            room += self._tick(pace)
         if room <= 0:
-            self.check_at_us[window.shard.id] = now_us + STALL_US if is_busy else pace.tick_ends_us
+            tick_ends_us = None if is_busy else pace.tick_ends_us
+            self.check_at_us[window.shard.id] = tick_ends_us or now_us + STALL_US
         return max(0, room)
+
+    def _tick(self, pace: _Pace) -> int:
+        """Note that rows are held although their models have room. Return by how much that raises the limit."""
+        table = self._table
+        if pace.tick_ends_us is None or table.now_us < pace.tick_ends_us:
+            return 0
+        added = 0
+        if pace.ticks >= (_TICKS_TO_DOUBLE if pace.has_called else 1):
+            added = pace.limit
+            pace.limit += added
+            pace.ticks = 0
+        pace.ticks += 1
+        pace.tick_ends_us = None
+
+        def committed(_: object) -> None:
+            pace.tick_ends_us = table.now_us + _TICK_US
+
+        # Rows begin only after the commit that starts them, which is also when this empty query is answered.
+        table.ask(ById(()), committed)
+        return added
 
     def _pace_of(self, batch: Batch) -> _Pace:
         if batch.id not in self._paces:

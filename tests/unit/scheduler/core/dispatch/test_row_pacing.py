@@ -148,6 +148,15 @@ def test_a_scheduler_that_was_held_up_does_not_raise_the_limit():
     assert rows.peak == FIRST_LIMIT
 
 
+def test_the_limit_does_not_rise_while_the_commit_that_starts_rows_is_slow():
+    rows = Rows(400, lambda _: [10**6]).add()
+    started = len(rows.works)
+    for _ in range(5):
+        rows.now_us += 100_000
+        started += len(rows.launch().effects.works)
+    assert started == 2 * FIRST_LIMIT
+
+
 def test_rows_that_work_on_after_their_call_count_towards_the_limit():
     rows = Rows(400, lambda _: [CHAT, 10**6]).add()
     rows.run(lambda: rows.now_us > NOW_US + 400_000)
