@@ -144,7 +144,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         assert response.status_code in statuses, (method, template, response.text)
         if response.is_success:
             assert not [each for each in (tenant, *secrets.values()) if each in response.text], template
-        if "tenant" in [each["name"] for each in operation["parameters"]]:
+        if "tenant" in [each["name"] for each in operation["parameters"] if each["in"] == "query"]:
             problem(other.get(path, params={"tenant": tenant}), 403)
     assert owners_view() == before
     assert ok(other.get("/overview"))["live"] == {}
