@@ -23,7 +23,7 @@ _TICK_US: Final = 50_000
 _TICKS_TO_DOUBLE: Final = 10
 """The limit doubles after so many ticks in which rows were held although their models had room.
 
-Before a batch's first model call it doubles at every tick, so a function that calls none fills 1,000 slots in 0.2 s. A
+Before a batch's first model call it doubles at every tick, so a function that calls none soon fills its lane. A
 late tick counts only once, because more rows would not help a scheduler that is short of CPU time.
 """
 STALL_US: Final = 2_000_000
