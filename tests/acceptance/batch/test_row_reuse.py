@@ -45,7 +45,7 @@ def test_a_changed_run_pays_only_for_new_requests(job, where, request):
     assert job.run("reply", status=2) == 0
     assert "run them again, with their steps and tools; stored answers of models are reused" in job.output
     assert job.run("reply", "--overwrite") == 2
-    assert "reused: 4 model calls from earlier batches" in job.output
+    assert "reused: 4 model calls from earlier batches, at no cost (--fresh asks" in job.output
     assert "pays for them again" not in job.output
     assert job.results[:0:-1] == earlier
     assert job.tools == ["a", "a", "b", "b", "c"]
