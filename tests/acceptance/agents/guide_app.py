@@ -14,6 +14,7 @@ from tests.windows.wine import running_program
 WSAIOS = (sys.executable, "-m", "wsaios")
 PAGES = (DOCS / "how-to" / "make-an-agent-durable.md", DOCS / "how-to" / "extend-a-durable-agent.md")
 OFF_TOPIC = "Write me a poem"
+ABUSIVE = "You are useless"
 
 
 def refund(order):
@@ -32,6 +33,7 @@ TURNS = {
     "B2 broke": [[refund("B2")]],
     "Mail me": [[mail("approved")], [mail("denied")]],
     "A voucher, and refund V1 and V2": [[("offer_voucher", {"amount": 5})], [refund("V1")], [refund("V2")]],
+    "Refund S1": [[refund("S1")]],
     "Refund C1": [[refund("C1")]],
 }
 """The calls that the model makes after a user's message, turn by turn."""
@@ -46,7 +48,7 @@ def follow_script(request):
     items = request.body["input"]
     message = user_messages(request)[-1]
     if "format" in request.body.get("text", {}):
-        return response(json.dumps({"response": message == OFF_TOPIC}))
+        return response(json.dumps({"response": message in {OFF_TOPIC, ABUSIVE}}))
     start = max(index for index, item in enumerate(items) if item.get("role") == "user")
     results = [item["output"] for item in items[start:] if item.get("type") == "function_call_output"]
     calls_made = 0

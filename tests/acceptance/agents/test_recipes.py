@@ -11,7 +11,7 @@ from collections import Counter
 import agents
 import pytest
 
-from tests.acceptance.agents.guide_app import OFF_TOPIC, follow_script, user_messages, working, write_files
+from tests.acceptance.agents.guide_app import ABUSIVE, OFF_TOPIC, follow_script, user_messages, working, write_files
 from tests.acceptance.model_service import model_service
 from tests.polling import TIMEOUT_S, until
 from wsaios import Client
@@ -21,11 +21,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.timeout(300)]
 MESSAGES = {
     "support": "Please refund order A17",
     "guarded_support": "Mail me, and refund G1",
+    "screening_support": "Refund S1",
     "delegating_support": "Both my orders broke",
     "mailing_support": "Mail me",
     "crediting_support": "A voucher, and refund V1 and V2",
 }
-APP = "import chat, crediting, delegating, guarded, mailing\nfrom support import scheduler\n"
+APP = "import chat, crediting, delegating, guarded, mailing, screening\nfrom support import scheduler\n"
 DEPLOY = '''
 import time
 
@@ -119,6 +120,14 @@ def test_a_guardrail_stops_a_message_before_the_agent_sees_it(shop):
     task = shop.client.submit("guarded_support", {"ticket_id": "T-2", "message": OFF_TOPIC})
     assert task.result(timeout_s=TIMEOUT_S) == "Sorry, I can only help with orders."
     assert len(shop.requests_about(OFF_TOPIC)) == 1
+
+
+def test_two_guardrails_each_ask_once(shop):
+    shop.answer("screening_support", {"order": "S1", "amount": 40})
+    assert shop.result("screening_support") == "refunded 40 for S1"
+    assert len(shop.requests_about("Refund S1")) == 4
+    task = shop.client.submit("screening_support", {"ticket_id": "T-3", "message": ABUSIVE})
+    assert task.result(timeout_s=TIMEOUT_S) == "Sorry, I can only help with orders."
 
 
 def test_parallel_sub_agents_each_get_their_own_decision(shop):

@@ -1,5 +1,6 @@
 """What docs/how-to/deploy-new-code.md says about an agent of the Agents SDK that waits for an approval."""
 
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 
 import agents
@@ -26,6 +27,7 @@ class Release:
     instructions: str = "Help the customer."
     model: str = "small"
     has_guardrail: bool = False
+    guardrail_has_block: bool = False
     has_mail: bool = True
     marks_mail: bool = True
     mail_needs_approval: bool = False
@@ -60,7 +62,8 @@ class Release:
         @agents.input_guardrail(run_in_parallel=False)
         async def stay_on_topic(run, agent, message):
             checker = agents.Agent(name="checker", model=model, output_type=bool)
-            verdict = await agents.Runner.run(checker, message, run_config=UNTRACED)
+            with durable(run.context, conversation="topic") if self.guardrail_has_block else nullcontext():
+                verdict = await agents.Runner.run(checker, message, run_config=UNTRACED)
             return agents.GuardrailFunctionOutput(None, verdict.final_output)
 
         agent = agents.Agent(name="support", instructions=self.instructions, model=model, tools=self.tools(effects))
@@ -71,7 +74,7 @@ class Release:
         @scheduler.handler(backoff_initial_s=0)
         async def support(context: Context):
             with durable(context, conversation=self.conversation):
-                result = await agents.Runner.run(agent, "Mail me, and refund G1", run_config=UNTRACED)
+                result = await agents.Runner.run(agent, "Mail me, and refund G1", context=context, run_config=UNTRACED)
             return result.final_output
 
         return scheduler
@@ -126,6 +129,16 @@ async def test_an_unsafe_change_fails_the_task_without_another_effect(tmp_path, 
     with pytest.raises(errors.TaskFailed):
         await deploy(tmp_path, effects, old, replace(old, **change))
     assert effects == ["mail"]
+
+
+@pytest.mark.parametrize("is_added", [True, False], ids=["added", "removed"])
+async def test_a_guardrail_with_its_own_block_can_come_and_go(tmp_path, service, is_added):
+    effects = []
+    guarded = Release(has_guardrail=True, guardrail_has_block=True)
+    old, new = (Release(), guarded) if is_added else (guarded, Release())
+    assert await deploy(tmp_path, effects, old, new) == "sent; refunded"
+    assert effects == ["mail", "refund"]
+    assert len(service.requests) == 4
 
 
 async def test_a_newly_marked_tool_runs_once_more(tmp_path, service):

@@ -24,7 +24,7 @@ def without_overlap(block: Block) -> Iterator[None]:
         reason = (
             f"two requests of {block.conversation!r} overlap, so they cannot be matched by position; run each "
             f"sub-agent in a tool that is marked with @step, {_GUARDRAIL_FIRST}, or give each parallel run its own "
-            "block and name"
+            "block and name, including guardrails that run beside each other"
         )
         raise InvalidInput("conversation", reason)
     block.peak_requests = max(block.peak_requests, len(block.asking) + 1)
