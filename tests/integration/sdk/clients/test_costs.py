@@ -178,3 +178,15 @@ async def test_encrypted_reasoning_that_a_chat_server_cannot_read_is_reported_on
         assert await (await start(scheduler, in_block(continue_foreign_reasoning))).result(LIMIT_S) == "GO ON"
 
     assert capsys.readouterr().err.count("encrypted reasoning") == 1
+
+
+async def test_embeddings_are_not_shown_as_live_text(scheduler):
+    scheduler.add_model("vectors", model="text-embedding")
+
+    async def embed():
+        await async_client().embeddings.create(model="vectors", input=["Hi"], encoding_format="float")
+
+    task = await start(scheduler, in_block(embed, stream=True))
+    await task.result(LIMIT_S)
+
+    assert [piece async for piece in task.stream()] == []
