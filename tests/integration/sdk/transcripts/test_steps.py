@@ -10,6 +10,7 @@ from tests.integration.sdk.clients.helpers import start, user
 from tests.integration.sdk.transcripts.helpers import outline, said, transcript_of
 from tests.polling import eventually
 from wsaios import Context, errors
+from wsaios.clients import durable, step
 from wsaios.kernel.ids import decode
 from wsaios.kernel.transcript import decode_page
 from wsaios.scheduler.requests import TaskTranscript
@@ -72,6 +73,16 @@ async def test_a_step_that_the_function_gave_up_is_cancelled(scheduler):
         await context.step("next", echo, 1)
 
     assert ("step", "slow", "cancelled") in outline(await transcript_of(scheduler, handler))
+
+
+async def test_a_marked_tool_that_has_ended_is_one_entry(scheduler):
+    async def handler(context: Context):
+        with durable(context):
+            await step(reverse)("ab")
+
+    task = await start(scheduler, handler)
+    await task.result(LIMIT_S)
+    assert outline((await page_of(scheduler, task)).items) == [("tool", "reverse", "succeeded")]
 
 
 async def test_a_models_declared_system_text_is_shown_where_it_applies(scheduler, service):

@@ -33,6 +33,7 @@ async def test_the_option_in_code_wins_over_the_file(tmp_path, service, in_file,
         scheduler.add_model("chat")
         [entry] = await transcript_of(scheduler, ask)
         assert (bool(await records(scheduler)), entry.input is not None) == (is_kept, is_kept)
+        assert entry.output[0]["finish_reason"] == "stop"
         assert await scheduler.arguments(entry.child) is None
 
 

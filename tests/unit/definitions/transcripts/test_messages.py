@@ -39,6 +39,7 @@ PNG = "data:image/png;base64,AAAAAA=="
         ({"role": "tool", "tool_call_id": "c1", "content": [{"text": "pa"}, {"text": "id"}]}, "tool", RESPONSE),
         ({"type": "function_call_output", "call_id": "c1", "output": "paid"}, "tool", RESPONSE),
         ({"type": "web_search_call", "encrypted_content": "x"}, "assistant", {"type": "web_search_call"}),
+        ({"role": "system", "tools": [{"type": "x"}]}, "system", {"type": "tools", "tools": [{"type": "x"}]}),
         ({"type": "shell_call_output"}, "tool", {"type": "shell_call_output"}),
     ],
 )
@@ -102,6 +103,13 @@ def test_credentials_are_removed_from_settings_and_items(fields):
     kept = [without_secrets(fields), messages_of({"type": "additional_tools", **fields})]
     kept.append(messages_of({"role": "developer", **fields}))
     assert b"SECRET" not in msgspec.json.encode(kept)
+
+
+@pytest.mark.parametrize("depth, is_text", [(50, False), (51, True)])
+def test_arguments_that_are_nested_too_deeply_stay_text(depth, is_text):
+    arguments = '{"a":' * depth + "1" + "}" * depth
+    [message] = messages_of({"type": "function_call", "name": "pay", "arguments": arguments})
+    assert message["parts"][0]["arguments"] == (arguments if is_text else msgspec.json.decode(arguments))
 
 
 def test_a_hosted_tool_keeps_its_name():
