@@ -77,6 +77,7 @@ class Rows(Rig):
         wake_us = self.core.wake_us()
         if reports or calls or (wake_us is not None and wake_us <= self.now_us):
             self.step(Reported(None, reports), *calls)
+            assert all(at_us > self.now_us for at_us in self.core.cycle.row_pacing.check_at_us.values())
 
     def _take_works(self):
         reports = []
@@ -125,7 +126,7 @@ def test_rows_of_a_command_start_as_the_model_has_room_and_keep_it_busy():
 
 
 def test_short_pauses_of_the_model_do_not_add_up_to_a_higher_limit():
-    rows = Rows(500, lambda number: [30 if number % 400 < FIRST_LIMIT else 1, CHAT, CHAT]).add()
+    rows = Rows(500, lambda number: [42 if number % 400 < FIRST_LIMIT else 1, CHAT, CHAT]).add()
     rows.step(ExpectModelCalls(loading=True))
     rows.step(ExpectModelCalls())
     assert rows.run().peak <= MOST_IN_PROGRESS
@@ -225,9 +226,9 @@ def test_no_more_rows_start_while_the_first_model_is_loaded():
 
 
 def test_a_stalled_model_lets_rows_start_slowly():
-    rows = Rows(400, lambda _: [STALLED]).add()
+    rows = Rows(400, lambda number: [STALLED if number else CHAT]).add()
     rows.run(lambda: rows.now_us > NOW_US + 2.5 * STALL_US)
-    assert rows.peak == RUNNING + FIRST_LIMIT + 2 * ROWS_PER_STALL
+    assert len(rows.in_progress) == RUNNING + FIRST_LIMIT + 2 * ROWS_PER_STALL + 2
 
 
 def test_rows_that_do_without_a_stalled_model_keep_their_speed():
