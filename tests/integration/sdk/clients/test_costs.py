@@ -130,12 +130,13 @@ def cached(scheduler, service):
 
 
 @pytest.mark.usefixtures("cached")
-async def test_a_request_that_is_repeated_gets_a_new_answer_although_the_model_has_a_cache(scheduler):
+async def test_equal_requests_to_a_model_with_a_cache_are_bought_once(scheduler, service):
     async def twice():
         return [await ask("Hi", model="cached"), await ask("Hi", model="cached")]
 
-    assert await (await start(scheduler, in_block(twice))).result(LIMIT_S) == ["answer 1", "answer 2"]
-    assert await (await start(scheduler, in_block(twice))).result(LIMIT_S) == ["answer 2", "answer 3"]
+    for _ in range(2):
+        assert await (await start(scheduler, in_block(twice))).result(LIMIT_S) == ["answer 1", "answer 1"]
+    assert len(service.requests) == 1
 
 
 class Rejected(Exception):
