@@ -9,10 +9,11 @@ import pytest
 from tests.acceptance.model_service import tool_calls
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from tests.integration.engines.durable.helpers import has_step
-from tests.integration.sdk.clients.helpers import approvals_of, ask, failure_of, start
+from tests.integration.sdk.clients.helpers import approvals_of, ask, failure_of, run_twice, start
 from tests.polling import eventually
 from wsaios import Context, GiveUp
 from wsaios.clients import durable, step
+from wsaios.sdk.clients import tool_arguments
 
 
 @step(approval=True)
@@ -158,6 +159,51 @@ async def test_a_record_that_looks_like_a_frameworks_context_is_shown_and_compar
 
     await task.signal(wait.name, True)
     assert "it would run again with other arguments" in (await failure_of(task)).message
+
+
+@pytest.mark.parametrize("conversation", ["T1", None])
+async def test_a_call_that_0_14_stored_with_such_a_record_keeps_its_approval(scheduler, monkeypatch, conversation):
+    paid = []
+
+    @step(approval=True)
+    async def pay(order: Order) -> None:
+        paid.append(order.amount)
+
+    async def handler(context: Context):
+        with durable(context, conversation=conversation):
+            await pay(Order("late", "Berlin", 50))
+            await pay(Order("late", "Berlin", 70))
+
+    with monkeypatch.context() as old_release:
+        old_release.setattr(tool_arguments, "_is_of_framework", lambda value: isinstance(value, Order))
+        task = await start(scheduler, handler)
+        (first,) = await approvals_of(task)
+    await task.signal(first.name, True)
+    (second,) = await approvals_of(task, other_than=first.name)
+    await task.signal(second.name, True)
+    await task.result(LIMIT_S)
+
+    assert second.show["arguments"]["order"]["amount"] == 70
+    assert paid == [50, 70]
+
+
+@dataclass
+class Dependencies:
+    context: Context
+    store: dict[str, str]
+
+
+@pytest.mark.usefixtures("no_catch_up")
+async def test_the_store_in_a_programs_own_wrapper_of_a_context_may_change(scheduler):
+    @step
+    async def send(dependencies: Dependencies) -> str:
+        return dependencies.store["session"]
+
+    async def function(context, is_second):
+        with durable(context, conversation="T1"):
+            return await send(Dependencies(context, {"session": "second" if is_second else "first"}))
+
+    assert await run_twice(scheduler, function) == ["first", "first"]
 
 
 @pytest.mark.parametrize(
