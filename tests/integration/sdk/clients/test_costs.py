@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from tests.acceptance.model_service import Reply, chat, error, events
+from tests.acceptance.model_service import Reply, chat, delta, error, events
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from tests.integration.sdk.clients.helpers import ask, ask_blocking, async_client, start, user
 from tests.polling import eventually
@@ -89,6 +89,33 @@ async def test_a_response_that_breaks_off_is_counted_and_uses_up_an_attempt(sche
     assert status.attempt == 2
     assert status.usage.input_tokens > USAGE["input_tokens"]
     assert (status.usage.output_tokens > USAGE["output_tokens"]) == (sent_events == 2)
+
+
+@pytest.mark.parametrize(
+    "request_stream, stream",
+    [
+        (stream_chat, events(delta("Hello"))),
+        (stream_chat, Reply(200, events(delta("Hello"), "[DONE]").body, {"content-type": "text/plain"})),
+        (stream_response, events(*EVENTS[:2], "[DONE]")),
+    ],
+    ids=["no_end", "wrong_content_type", "no_last_event"],
+)
+async def test_a_server_whose_streams_never_work_is_asked_for_whole_responses(
+    scheduler, service, request_stream, stream
+):
+    service.script = lambda request: stream if request.body.get("stream") else answer_responses(request)
+    for _ in range(2):
+        assert await (await start(scheduler, in_block(request_stream))).result(LIMIT_S) == "Hello"
+
+    assert [request.body.get("stream") for request in service.requests] == [True, True, None, None]
+
+
+async def test_a_streamed_response_has_the_items_that_its_last_event_leaves_out(scheduler, service):
+    done = {"type": "response.output_item.done", "output_index": 0, "item": MESSAGE}
+    completed = {"type": "response.completed", "response": RESPONSE | {"output": []}}
+    service.script = lambda _: events(*EVENTS[:2], done, completed)
+
+    assert await (await start(scheduler, in_block(stream_response))).result(LIMIT_S) == "Hello"
 
 
 async def test_a_function_is_not_suspended_while_it_waits_for_a_changed_request(scheduler, service, monkeypatch):
