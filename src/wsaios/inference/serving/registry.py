@@ -257,7 +257,7 @@ class Models:
         backend = self._backend(name, config, source)
         pool = Pool(name, config, backend.create, self._budget, self._log.warning)
         cache = AnswerCache(self._answers, lambda: cache_scopes(model), config.cache_ttl_s) if config.cache else None
-        stored = StoredResponses(self._answers)
+        stored = StoredResponses(self._answers, partial(self._log.warning, model=name))
         conversations = Conversations(self._memory, config.conversation_memory_s)
         model: ServedModel = ServedModel(
             name, config, backend, pool, cache=cache, stored=stored, conversations=conversations

@@ -4,23 +4,26 @@ import hashlib
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from http import HTTPStatus
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from wsaios.inference.conversation_memory import turn_issuers
+from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.errors import InvalidField, no_longer_kept, response_not_found
 from wsaios.inference.formats.requests import is_responses
 from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
 from wsaios.inference.formats.responses_api.references import confined, created_ids, earlier_turns, mentioned_ids
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, WsaiosError
-from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
+from wsaios.kernel.ports.model import ApiRequest, ErrorResponse, ModelInput, ModelOutput
 from wsaios.kernel.record import Record
 from wsaios.scheduler.api.call_rules import RESPONSE_IDS
 from wsaios.scheduler.api.records import Records
 
+_BAD_REQUEST: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _KEPT_S: Final = 30 * 86_400
 """As long as OpenAI keeps a response."""
 _UNSTORED: Final = b"unstored"
@@ -33,31 +36,39 @@ class StoredResponses:
     `records` returns any collection of the ledger, or None if there is no ledger. No id is known then.
     """
 
-    def __init__(self, records: Callable[[], Records | None]) -> None:
+    def __init__(self, records: Callable[[], Records | None], warn: Warn) -> None:
         self._records = records
+        self._warn = warn
+        self._has_reported_reasoning = False
 
     async def answer(
         self, call: Call, tenants: Sequence[str], inputs: Sequence[ModelInput], *, has_api: bool
     ) -> Sequence[Answer]:
         """Answer inputs through `call`. `tenants` is indexed by `ModelInput.row`.
 
-        `has_api` says whether a server of the model is known to store responses.
+        `has_api` says whether a server of the model is known to store responses. A request that the server refuses is
+        sent again without the encrypted reasoning that came from elsewhere, if it has any.
         """
         ledger = self._records()
         records = ledger and ledger.sibling(RESPONSE_IDS)
         owned = [await _owned_ids(given, tenants[given.row], records) for given in inputs]
-        checked = [_confined(given, ids, has_api=has_api) for given, ids in zip(inputs, owned, strict=True)]
-        allowed = [given for given in checked if isinstance(given, ModelInput)]
+
+        def confine(at: int, *, keeps_encrypted: bool) -> ModelInput | Exception:
+            return _confined(inputs[at], owned[at], has_api=has_api, keeps_encrypted=keeps_encrypted)
+
+        # The gateway's clients may come from another account, whose reasoning the server would refuse.
+        checked = [confine(at, keeps_encrypted=not given.at_most_once) for at, given in enumerate(inputs)]
         issuers = {stored_id: value.decode() for ids in owned for stored_id, value in ids.items()}
         token = turn_issuers.set(issuers)
         try:
-            outputs = iter(await call(allowed) if allowed else ())
+            answers = await _answer_allowed(call, checked)
+            refused = [at for at, answer in enumerate(answers) if _is_bad_request(answer)]
+            reduced = {at: given for at in refused if (given := confine(at, keeps_encrypted=False)) != checked[at]}
+            for at, answer in zip(reduced, await _answer_allowed(call, list(reduced.values())), strict=True):
+                self._report_refused_reasoning(answer)
+                answers[at] = answer
         finally:
             turn_issuers.reset(token)
-        answers = [
-            _require_earlier_turns(given, next(outputs)) if isinstance(given, ModelInput) else given
-            for given in checked
-        ]
         expires_us = round((time.time() + _KEPT_S) * 1e6)
         created = [
             Record(_key(tenants[given.row], stored_id), _record_value(answer, issuers), expires_us)
@@ -71,6 +82,24 @@ class StoredResponses:
             with suppress(WsaiosError):
                 await records.write(created)
         return answers
+
+    def _report_refused_reasoning(self, answer_without_it: Answer) -> None:
+        if isinstance(answer_without_it, ModelOutput) and not self._has_reported_reasoning:
+            self._has_reported_reasoning = True
+            self._warn("the server has refused another client's encrypted reasoning, so the model continues without it")
+
+
+async def _answer_allowed(call: Call, checked: Sequence[ModelInput | Exception]) -> list[Answer]:
+    """Return the answer to each input, and each error as it is."""
+    allowed = [given for given in checked if isinstance(given, ModelInput)]
+    outputs = iter(await call(allowed) if allowed else ())
+    return [
+        _require_earlier_turns(given, next(outputs)) if isinstance(given, ModelInput) else given for given in checked
+    ]
+
+
+def _is_bad_request(answer: Answer) -> bool:
+    return isinstance(answer, ErrorResponse) and answer.status_code in _BAD_REQUEST
 
 
 def _record_value(output: ModelOutput, issuers: dict[str, str]) -> bytes:
@@ -89,12 +118,13 @@ async def _owned_ids(given: ModelInput, tenant: str, records: Records | None) ->
     return {ids[key]: value for key, value in owned.items()}
 
 
-def _confined(given: ModelInput, owned: dict[str, bytes], *, has_api: bool) -> ModelInput | Exception:
+def _confined(
+    given: ModelInput, owned: dict[str, bytes], *, has_api: bool, keeps_encrypted: bool
+) -> ModelInput | Exception:
     if given.request is None or not is_responses(given):
         return given
     try:
-        # The gateway's clients may come from another account, whose reasoning the server would refuse.
-        body = confined(given.request.body, set(owned), keeps_encrypted=not given.at_most_once)
+        body = confined(given.request.body, set(owned), keeps_encrypted=keeps_encrypted)
     except InvalidInput as error:
         if error.field == "previous_response_id" and not has_api:
             return response_not_found(given.request.body[error.field])

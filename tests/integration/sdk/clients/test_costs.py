@@ -7,7 +7,7 @@ import pytest
 
 from tests.acceptance.model_service import Reply, chat, delta, error, events
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
-from tests.integration.sdk.clients.helpers import ask, ask_blocking, async_client, start, user
+from tests.integration.sdk.clients.helpers import ask, ask_blocking, async_client, failure_of, start, user
 from tests.polling import eventually
 from wsaios import Context
 from wsaios.clients import durable
@@ -199,6 +199,23 @@ async def test_encrypted_reasoning_from_an_ordinary_client_is_passed_on(schedule
     await (await start(scheduler, in_block(continue_foreign_reasoning))).result(LIMIT_S)
 
     assert service.requests[0].body["input"][1] == REASONING
+
+
+async def test_encrypted_reasoning_that_the_provider_refuses_is_left_out_with_one_warning(scheduler, service, capsys):
+    service.script = lambda request: (
+        error(400, "could not be verified") if REASONING in request.body["input"] else answer_responses(request)
+    )
+    for _ in range(2):
+        assert await (await start(scheduler, in_block(continue_foreign_reasoning))).result(LIMIT_S) == "Hello"
+
+    assert capsys.readouterr().err.count("encrypted reasoning") == 1
+
+
+async def test_a_refused_request_without_such_reasoning_is_sent_once(scheduler, service):
+    service.script = lambda _: error(400, "too long")
+    await failure_of(await start(scheduler, in_block(stream_response), max_attempts=1))
+
+    assert len(service.requests) == 1
 
 
 async def test_encrypted_reasoning_that_a_chat_server_cannot_read_is_reported_once(scheduler, capsys):
