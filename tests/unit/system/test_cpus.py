@@ -58,4 +58,4 @@ async def test_a_worker_keeps_a_slot_for_each_cpu_and_names_the_setting(cgroup, 
     config.write_text('[lanes.far]\nengine = "celery"\nbroker = "redis://127.0.0.1:1/0"\n')
     worker = WorkerProgram(str(config), cgroup, WorkerOptions(handlers=["json:dumps"], slots=slots))
     assert worker.slots == 16
-    assert ("--slots 2" in capfd.readouterr().err) == is_warned
+    assert ("`wsaios worker start --slots 2`" in capfd.readouterr().err) == is_warned
