@@ -263,3 +263,11 @@ def test_candidates_that_word_their_reasons_differently_agree_on_the_score(comma
     assert "by field: reason 0.0%, score 80.0%" in command(*words, *fields)
     (pair,) = command(*words, *fields, "--json")["agreement"]
     assert (pair["share"], pair["fields"]) == (0.0, {"reason": 0.0, "score": 0.8})
+
+
+def test_the_fields_of_a_nested_object_are_compared_one_by_one(command, provider):
+    verdict = {"type": "object", "properties": {"reason": {"type": "string"}, "score": {"type": "integer"}}}
+    Path("schema.json").write_text(json.dumps({"type": "object", "properties": {"style": verdict}}))
+    provider.script = lambda request: chat(json.dumps({"style": {"reason": request.body["model"], "score": 4}}))
+    words = ("compare", "in.csv", "--prompt", "It's {text}", "--model", "big", "--model", "poor", "--limit", "4")
+    assert "by field: style.reason 0.0%, style.score 100.0%" in command(*words, "--schema", "schema.json")
