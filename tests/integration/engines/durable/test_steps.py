@@ -224,6 +224,33 @@ async def test_a_replay_from_a_nested_step_enters_the_steps_around_it(scheduler,
     assert ran == repeated
 
 
+async def test_a_replay_from_an_outer_step_repeats_the_steps_of_its_earlier_attempts(scheduler):
+    ran = []
+    broken = [True]
+
+    @scheduler.handler(max_attempts=1)
+    async def nested(context: Context):
+        async def outer():
+            await context.step("early", ran.append, "early")
+            assert not broken
+            await context.step("late", ran.append, "late")
+
+        await context.step("before", ran.append, "before")
+        await context.step("outer", outer)
+
+    task = await scheduler.submit("nested")
+    with pytest.raises(errors.TaskFailed):
+        await task.result(LIMIT_S)
+    await scheduler.replay(task.id)
+    with pytest.raises(errors.TaskFailed):
+        await task.result(LIMIT_S)
+    broken.clear()
+    ran.clear()
+    await scheduler.replay(task.id, from_step="outer")
+    await task.result(LIMIT_S)
+    assert ran == ["early", "late"]
+
+
 @pytest.mark.parametrize(
     "value, words", [("x" * (33 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
 )
