@@ -251,6 +251,25 @@ async def test_a_replay_from_an_outer_step_repeats_the_steps_of_its_earlier_atte
     assert ran == ["early", "late"]
 
 
+async def test_a_replay_keeps_an_earlier_step_that_is_only_named_like_an_inner_one(scheduler):
+    ran = []
+    broken = [True]
+
+    @scheduler.handler(max_attempts=1)
+    async def upload(context: Context):
+        await context.step("upload/a.txt", ran.append, "file")
+        await context.step("upload", ran.append, "index")
+        assert not broken
+
+    task = await scheduler.submit("upload")
+    with pytest.raises(errors.TaskFailed):
+        await task.result(LIMIT_S)
+    broken.clear()
+    await scheduler.replay(task.id, from_step="upload")
+    await task.result(LIMIT_S)
+    assert ran == ["file", "index", "index"]
+
+
 @pytest.mark.parametrize(
     "value, words", [("x" * (33 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
 )
