@@ -137,3 +137,27 @@ def test_a_call_that_fails_while_others_are_answered_is_at_fault_after_the_timeo
     keep_failing(rig, 100)
     assert rig.stop is None
     assert rig.replies[row.task, "ask"].state == "failed"
+
+
+def test_an_account_error_that_was_not_corrected_stops_the_batch_again(rig):
+    row, _ = rig.add("ab")
+    for _ in range(2):
+        refuse(rig, row)
+        rig.fail(row, step="ask")
+        assert (rig.stop, failed_rows(rig)) == ("account", 0)
+        rig.resume()
+        rig.wait(2)
+        (row,) = rig.started("job")
+
+
+def test_the_outage_of_a_finished_batch_is_forgotten(rig):
+    holding = rig.core.cycle.provider_failures.holding
+    (row,) = rig.add("a")
+    finished = rig.batch
+    rig.begin_call(row, "ask", "why?")
+    keep_failing(rig, 15)
+    assert holding(finished) is not None
+    rig.finish(row)
+    (row,) = rig.add("b")
+    refuse(rig, row, Cause.NONE)
+    assert holding(finished) is None
