@@ -17,7 +17,8 @@ from wsaios.kernel.step_names import ABANDONED, CANCELLED, TAKEN_UP
 @dataclass
 class _Request:
     offers_tools: bool
-    is_cancelled: bool = False
+    is_held: bool
+    cancellation: asyncio.CancelledError | None = None
 
 
 class UnansweredRequests:
@@ -27,32 +28,35 @@ class UnansweredRequests:
         self._requests: dict[str, _Request] = {}
 
     @contextmanager
-    def waiting(self, stored_name: str, *, offers_tools: bool) -> Iterator[None]:
+    def waiting(self, stored_name: str, *, offers_tools: bool, is_held: bool) -> Iterator[None]:
         """Follow a request until it has an answer or an error."""
-        request = self._requests[stored_name] = _Request(offers_tools)
+        request = self._requests[stored_name] = _Request(offers_tools, is_held)
         try:
             yield
-        except asyncio.CancelledError:
-            request.is_cancelled = True
+        except asyncio.CancelledError as cancellation:
+            request.cancellation = cancellation
             raise
         finally:
-            if not request.is_cancelled:
+            if request.cancellation is None:
                 del self._requests[stored_name]
 
     def records_after(self, error: Exception) -> list[str]:
-        """Return the names of the `ABANDONED` records for a block that ends with this error.
+        """Return the names of the records to save for a block that ends with this error.
 
         After a timeout, the next attempt wants the answers at once. So it does if a parallel branch has failed, but
         that branch may be a guardrail, so an answer that could call a tool is still held.
         """
         errors = list(causes(error))
+        requests = self._requests.copy()
         if any(isinstance(cause, TimeoutError) for cause in errors):
-            return []
+            # If the hold itself has run into the timeout, it would do so in every attempt.
+            timed_out = [name for name, request in requests.items() if request.cancellation in errors]
+            return [name + TAKEN_UP for name in timed_out if requests[name].is_held]
         has_failed_branch = any(isinstance(cause, ExceptionGroup) for cause in errors)
         return [
             name + ABANDONED
-            for name, request in self._requests.copy().items()
-            if request.offers_tools or (request.is_cancelled and not has_failed_branch)
+            for name, request in requests.items()
+            if request.offers_tools or (request.cancellation is not None and not has_failed_branch)
         ]
 
 

@@ -144,6 +144,20 @@ async def test_a_retry_gets_the_answer_at_once_after_a_timeout_or_a_failed_branc
     assert len(service.requests) == 1
 
 
+@pytest.mark.usefixtures("long_hold")
+async def test_an_answer_is_not_held_again_once_the_hold_has_run_into_a_timeout(scheduler, service, slow_answer):
+    async def handler(context: Context):
+        with durable(context):
+            if context.attempt == 1:
+                await gathered(ask("slow", tools=TOOLS), block_once_asked(service))
+            slow_answer.set()
+            async with asyncio.timeout(1):
+                return await ask("slow", tools=TOOLS)
+
+    assert await (await start(scheduler, handler, max_attempts=6)).result(LIMIT_S) == "SLOW"
+    assert len(service.requests) == 1
+
+
 @pytest.mark.usefixtures("no_catch_up")
 async def test_an_answer_that_is_wanted_after_all_is_held_only_once(scheduler, service, slow_answer, monkeypatch):
     async def function(context, is_second):
