@@ -221,7 +221,7 @@ class AnswerReader:
         async def call(_: object) -> list[Answer]:
             return [self._output(row, reading, given, response)]
 
-        meter = Meter(cast("Any", self), self._handler, self._prices, remote=True, in_batch=True)
+        meter = Meter(self._charge, self._handler, self._prices, remote=True, in_batch=True)
         (answer,) = await meter.call(call, [given])
         answer = checked_answer(given, answer, from_provider=True, online=False)
         if reading.path == _EMBEDDINGS:
@@ -239,7 +239,7 @@ class AnswerReader:
         return Outcome(reports, final if isinstance(final, ModelOutput) else None)
 
     def _charge(self, _: int, charge: Charge) -> None:
-        """Take a charge from the `Meter`, as a `Context` does."""
+        """Take a charge from the `Meter`."""
         self._charges.append(charge)
 
     def _output(self, row: SentRow, reading: Reading, given: ModelInput, response: dict[str, Any]) -> Answer:

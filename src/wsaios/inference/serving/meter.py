@@ -3,14 +3,12 @@
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.context_internals import add_charge
 from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.endpoints.failover import on_unanswered
 from wsaios.inference.formats.endings import may_be_incomplete
@@ -34,6 +32,7 @@ class Meter:
     """Charges each request to its row. A row may be asked for several times, or not at all.
 
     Args:
+        charge: Takes the index of a row and the charge for one of its requests.
         handler: That of the model which gets the requests.
         prices: Finds the published price of the model that an answer names.
         in_batch: Whether the requests went through a provider's batch API.
@@ -42,11 +41,17 @@ class Meter:
     """
 
     def __init__(
-        self, context: Context, handler: str, prices: AnsweredPrices | None, *, remote: bool, in_batch: bool = False
+        self,
+        charge: Callable[[int, Charge], None],
+        handler: str,
+        prices: AnsweredPrices | None,
+        *,
+        remote: bool,
+        in_batch: bool = False,
     ) -> None:
         self._prices = prices
         self._in_batch = in_batch
-        self._context = context
+        self._charge = charge
         self._handler = handler
         self._remote = remote
         self._pieces: defaultdict[int, list[str | bytes]] = defaultdict(list)
@@ -125,7 +130,7 @@ class Meter:
                 self._reasons[given.row] = answer.finish_reason
             if unanswered or self._remote:
                 answer = _completed(answer, given, pieces, reported=known, broken=unanswered)
-            add_charge(self._context, given.row, self._charge_of(answer))
+            self._charge(given.row, self._charge_of(answer))
 
     def _charge_of(self, answer: ModelOutput) -> Charge:
         """Return a request's counts, with no kind exceeding the total that includes it."""

@@ -1,7 +1,6 @@
 """What a stream is charged when a failover has hidden another endpoint's error from its caller."""
 
 from functools import partial
-from types import SimpleNamespace
 
 from tests.acceptance.model_service import events
 from tests.integration.inference.models.backend import loaded
@@ -24,7 +23,7 @@ async def charges_of_stream(service, spare, response):
         {"type": "response.completed", "response": completed},
     )
     charges = []
-    meter = Meter(SimpleNamespace(_charge=lambda _row, charge: charges.append(charge)), "model/m", None, remote=True)
+    meter = Meter(lambda _row, charge: charges.append(charge), "model/m", None, remote=True)
     async with loaded(endpoints=in_order(service.url, spare.url)) as model:
 
         async def relay(inputs):
