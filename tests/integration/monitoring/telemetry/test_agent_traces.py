@@ -3,8 +3,12 @@
 import asyncio
 import os
 
+import pydantic_ai
 import pytest
 
+from tests.acceptance.model_service import model_service
+from tests.integration.sdk.clients.helpers import approvals_of
+from tests.integration.sdk.transcripts import refund_app
 from tests.polling import eventually
 from tests.servers.otlp import collecting, tree
 from wsaios import Context, ModelOutput, Scheduler
@@ -12,6 +16,7 @@ from wsaios.clients import durable, step
 from wsaios.kernel.errors import TaskFailed
 from wsaios.monitoring.traces import export
 from wsaios.scheduler.core.durable import functions
+from wsaios.sdk import pydantic_ai as integration
 
 
 class Model:
@@ -37,6 +42,20 @@ async def support(context: Context, turns: int = 1) -> None:
             await context.wait_for("go")
 
 
+async def pydantic_support(context: Context) -> None:
+    async def refund(order: str) -> str:
+        return f"refunded {order}"
+
+    agent = pydantic_ai.Agent(
+        integration.ScheduledModel("chat"),
+        name="clerk",
+        tools=[pydantic_ai.Tool(refund, requires_approval=True)],
+        capabilities=[integration.Approvals(), integration.Durability()],
+    )
+    with integration.durable(context):
+        await agent.run("Please refund order A17")
+
+
 @pytest.fixture
 def collector(monkeypatch):
     for name in [name for name in os.environ if name.startswith("OTEL_")]:
@@ -50,11 +69,11 @@ def collector(monkeypatch):
 def traced(collector, tmp_path, monkeypatch):
     monkeypatch.setattr(functions, "SUSPEND_AFTER_S", 0.0)
 
-    def build(ratio=1):
+    def build(ratio=1, model=Model):
         config = tmp_path / "wsaios.toml"
         config.write_text(f'[traces]\nendpoint = "{collector.url}"\nsample_ratio = {ratio}\n')
         scheduler = Scheduler(str(tmp_path / "ledger.db"), config=config)
-        scheduler.add_model("chat", Model, price={"input": 1e4, "output": 1e4})
+        scheduler.add_model("chat", model, price={"input": 1e4, "output": 1e4})
         scheduler.add_handler("support", support)
         return scheduler
 
@@ -101,6 +120,22 @@ async def test_each_model_call_and_tool_is_one_span_inside_its_task_however_ofte
     costs = [(span.name, cost) for span in spans if (cost := span.attributes.get("gen_ai.usage.cost")) is not None]
     assert costs == [("task model/chat", 0.07)] * turns
     assert not any(b"secret" in body for body in collector.bodies)
+
+
+@pytest.mark.parametrize("agent", [refund_app.support, pydantic_support], ids=["client", "pydantic_ai"])
+async def test_an_agents_requests_and_tools_are_inside_its_task(traced, collector, monkeypatch, agent):
+    with model_service() as service:
+        for variable, value in service.environment.items():
+            monkeypatch.setenv(variable, value)
+        async with traced(model="openai") as scheduler:
+            scheduler.add_handler("agent", agent)
+            task = await scheduler.submit("agent")
+            [wait] = await approvals_of(task)
+            await eventually(task.status, lambda status: status.state == "pending")
+            await task.signal(wait.name, True)
+            await task.result()
+    spans = [*collector.named("task model/chat"), *collector.named("execute_tool refund")]
+    assert [ancestors(span, collector.spans) for span in spans] == [["attempt", "task agent"]] * 3
 
 
 async def test_a_row_has_spans_for_its_failed_tool_and_its_child_batch(traced, collector):
