@@ -32,7 +32,7 @@ IN_COMMAND_LINES = {
     "ledger/ownership.py": {"--app", "--copy"},
     "ledger/sqlite/connection.py": {"--ledger"},
     "scheduler/core/triggers/gaps.py": {"--from", "--to"},
-    "scheduler/service/attention/failed_tasks.py": {"--ids", "--limit", "--since", "--state"},
+    "scheduler/service/attention/failed_tasks.py": {"--ids", "--limit", "--needs-attention", "--since", "--state"},
     "scheduler/service/attention/work.py": {"--app", "--handler", "--state"},
     "scheduler/runtime/clock_check.py": {"--ledger"},
     "registry/working_dir.py": {"--ledger"},

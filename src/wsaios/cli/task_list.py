@@ -1,6 +1,7 @@
 """Print the tasks that ``wsaios task list`` has found."""
 
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -11,9 +12,19 @@ from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.views import task_lines
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.views import Status
+from wsaios.scheduler.requests import MAX_LIST
 from wsaios.sdk.remote.client import Client
 
 _SLOW_ANSWER_S: Final = 0.5
+
+
+def tasks_that_need_attention(listing: Callable[..., list[Status]], after: str | None, limit: int) -> list[Status]:
+    """Read pages from ``listing(after=…, limit=…)`` until `limit` tasks need attention, or there are no more."""
+    matches: list[Status] = []
+    while len(matches) < limit and (page := listing(after=after, limit=MAX_LIST)):
+        matches += [task for task in page if task.needs_attention]
+        after = page[-1].id
+    return matches[:limit]
 
 
 def print_tasks(

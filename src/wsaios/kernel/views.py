@@ -43,6 +43,7 @@ class Status(msgspec.Struct, frozen=True):
         replayable: Whether it has ended, and `replay` accepts its id.
         cleans_up: If it runs the clean-up of a cancelled durable function, the id of that function's task.
         unfinished_clean_up: For a cancelled durable function, why its steps may not have been undone.
+        needs_attention: Whether it has failed or was lost, and no batch, run, parent, goal or schedule reports that.
     """
 
     id: str
@@ -74,6 +75,7 @@ class Status(msgspec.Struct, frozen=True):
     replayable: bool = False
     cleans_up: str | None = None
     unfinished_clean_up: UnfinishedCleanUp | None = None
+    needs_attention: bool = False
 
 
 class Why(msgspec.Struct, frozen=True):

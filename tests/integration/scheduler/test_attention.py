@@ -4,6 +4,7 @@ import asyncio
 import re
 import shlex
 from datetime import UTC, datetime
+from functools import partial
 from types import SimpleNamespace
 
 import msgspec
@@ -12,6 +13,7 @@ from typer.testing import CliRunner
 
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, ModelOutput, Scheduler, Settings
+from wsaios.cli import task_list
 from wsaios.cli.root import app
 from wsaios.kernel.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, recent_key
 from wsaios.kernel.errors import InvalidInput, WrongVersion
@@ -143,6 +145,35 @@ async def test_the_commands_of_tasks_that_cannot_start_find_and_cancel_them(url)
         assert (await run_command(url, f"{listing} --ids")).split() == [tasks[0].id]
         await run_command(url, cancelling.replace("ID", tasks[0].id))
         assert await scheduler.attention() == [other]
+
+
+async def test_the_command_of_many_failed_tasks_replays_only_those_that_were_counted(url, monkeypatch):
+    monkeypatch.setattr(task_list, "MAX_LIST", 2)
+    scheduler = Scheduler(url)
+    scheduler.add_handler("send", lambda: 1 / 0, max_attempts=1)
+
+    @scheduler.handler(max_attempts=1)
+    async def parent(context: Context):
+        await context.call("child", "send")
+
+    async def wait_for_failures(count):
+        await eventually(partial(scheduler.tasks, ["failed"]), lambda tasks: len(tasks) == count)
+
+    async with scheduler:
+        await scheduler.submit("parent")
+        await scheduler.submit_many("send", [{}] * 3)
+        await wait_for_failures(5)
+        own = [(await scheduler.submit("send")).id for _ in range(7)]
+        await wait_for_failures(12)
+        item, _ = await scheduler.attention()
+        listing, replay = commands_of(item)[1].split(" | xargs ")
+        assert (await run_command(url, f"{listing} --limit 3")).split() == own[:3]
+        task_ids = (await run_command(url, listing)).split()
+        assert task_ids == own
+        await scheduler.pause("all")
+        await run_command(url, " ".join([replay, *task_ids]))
+        assert [item.subject for item in await scheduler.attention() if item.kind == "failed_tasks"] == ["parent"]
+        assert await run_command(url, listing) == ""
 
 
 def unfinished(task, tenant):

@@ -44,7 +44,7 @@ def _item_of(handler: str, count: int, latest: list[Outcome]) -> AttentionItem:
     what = f"{handler} has {amount(count, 'task')} that failed in the last 24 hours"
     if latest:
         what += f"; the latest is {task_ids[-1]}, with {_one_line(str(latest[-1].failure))}"
-    listing = f"{list_command('failed', handler)} --state lost --since 24h"
+    listing = f"{list_command('failed', handler)} --state lost --since 24h --needs-attention"
     if len(latest) == count:
         replay = f"wsaios task replay {' '.join(task_ids)}"
     else:

@@ -51,7 +51,7 @@ async def test_an_entry_has_the_number_the_latest_error_and_the_commands():
     assert (
         item.what == f"echo has 2 tasks that failed in the last 24 hours; the latest is {second}, with KeyError: no vat"
     )
-    listing = "wsaios task list --state failed --handler echo --state lost --since 24h"
+    listing = "wsaios task list --state failed --handler echo --state lost --since 24h --needs-attention"
     assert item.remedy == f"`{listing}` lists them; fix the cause, and run `wsaios task replay {first} {second}`"
     assert (item.kind, item.work, item.severity) == ("failed_tasks", [first, second], "hint")
     assert await listed(rig, has_core=False) == [item]
@@ -65,7 +65,7 @@ async def test_many_failures_are_counted_exactly_and_replayed_with_one_command()
     item, _ = await listed(rig)
     assert item.what.endswith("xxx…")
     assert len(item.what) < 400
-    assert item.remedy.endswith("--since 24h --limit 1000 --ids | xargs wsaios task replay`")
+    assert item.remedy.endswith("--needs-attention --limit 1000 --ids | xargs wsaios task replay`")
     rig.ask(lambda token: Act(token, "replay", Scope("all")))
     assert await listed(rig) == []
 
