@@ -16,7 +16,7 @@ from tests.integration.engines.durable.helpers import (
     record_of,
 )
 from tests.polling import eventually
-from wsaios import Context, GiveUp, LaneSpec, Scheduler, errors
+from wsaios import AsyncClient, Context, GiveUp, LaneSpec, Scheduler, errors
 from wsaios.cli.views import task_fields
 from wsaios.clients import durable
 from wsaios.engines.local.process.lane import ProcessLane
@@ -693,6 +693,30 @@ async def test_a_suspended_function_with_nothing_to_undo_gets_no_clean_up_task_b
     scheduler.add_handler("next", lambda: None)
     await (await scheduler.submit("next", order_key="seat")).result(LIMIT_S)
     assert [status.handler for status in await scheduler.tasks() if status.cleans_up] == ["book"]
+
+
+@pytest.mark.parametrize("is_added_late", [False, True])
+@pytest.mark.parametrize("options, clean_up_tasks", [([False], 0), ([False, True], 1)])
+async def test_a_cancellation_without_a_scheduler_follows_the_last_schedulers_option(
+    tmp_path, options, clean_up_tasks, is_added_late
+):
+    async def book(context: Context):
+        await context.step("hold", int)
+        await context.wait_for("paid")
+
+    url = f"sqlite:///{tmp_path}/work.db"
+    for clean_up in options:
+        scheduler = Scheduler(url, grace_s=0)
+        if not is_added_late:
+            scheduler.add_handler("book", book, clean_up=clean_up)
+        async with scheduler:
+            if is_added_late:
+                scheduler.add_handler("book", book, clean_up=clean_up)
+            task = await scheduler.submit("book")
+            await in_state(task, "pending")
+    async with AsyncClient(url) as client:
+        await client.cancel(task.id)
+        assert len([status for status in await client.tasks() if status.cleans_up]) == clean_up_tasks
 
 
 async def test_clean_up_must_be_a_boolean(scheduler):
