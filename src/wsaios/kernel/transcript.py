@@ -41,7 +41,7 @@ class TranscriptStep(TaskStep, frozen=True, kw_only=True):
         input: The messages that the request adds to the call that it `continues`. None if the request wasn't kept.
         output: The model's answer, as one message for each choice.
         conversation: A number that the calls of one conversation share. It tells parallel runs apart.
-        conversation_name: The name that was given to `durable` as its `conversation`.
+        conversation_name: The name of its `durable` block, as it appears in the names of steps.
         continues: The `id` of the previous call of that conversation.
         dropped: How many messages of that call this request leaves out.
         settings: The other fields of the request, such as its tools, where they differ from that call's.

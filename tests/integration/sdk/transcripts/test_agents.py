@@ -175,6 +175,45 @@ async def test_parallel_runs_that_say_the_same_stay_apart(scheduler, service):
         assert said(*own) == [f"user: I am {name}", *["assistant: ok", "user: go on"] * 2, "assistant: ok"]
 
 
+async def test_named_conversations_that_begin_alike_stay_apart(scheduler, service):
+    async def talk(context, name, greeted):
+        messages = user("Hi")
+        with durable(context, conversation=name):
+            for _ in range(2):
+                answer = await async_client().chat.completions.create(model="chat", messages=messages)
+                messages += [answer.choices[0].message, *user(f"I am {name}")]
+                await greeted.wait()
+
+    async def handler(context: Context):
+        greeted = asyncio.Barrier(2)
+        await asyncio.gather(talk(context, "ann", greeted), talk(context, "bob", greeted))
+
+    entries = await transcript_of(scheduler, handler)
+    continued = {entry.conversation_name: entry.continues for entry in entries if entry.continues}
+    assert continued == {"ann": "ann:request.1", "bob": "bob:request.1"}
+
+
+async def test_parallel_runs_of_pydantic_ai_have_the_names_of_their_blocks(scheduler):
+    async def refund(order: str) -> str:
+        return f"refunded {order}"
+
+    model = integration.ScheduledModel("chat")
+    agent = pydantic_ai.Agent(model, name="clerk", tools=[refund], capabilities=[integration.Durability()])
+
+    async def run(context, name):
+        with integration.durable(context, name):
+            await agent.run("Please refund order A17")
+
+    async def handler(context: Context):
+        await asyncio.gather(run(context, "ticket:1"), run(context, "ticket:2"))
+
+    entries = await transcript_of(scheduler, handler)
+    for name in ("ticket:1", "ticket:2"):
+        own = [entry for entry in entries if entry.conversation_name == name]
+        assert [entry.label for entry in own] == ["clerk/chat", "refund", "clerk/chat"]
+        assert own[2].continues == own[0].id
+
+
 async def test_entries_have_the_name_of_their_conversation(scheduler):
     @step
     async def delegate() -> str:

@@ -31,6 +31,7 @@ class ModelCall:
     step: StepRecord
     request: KeptRequest
     output: list[Message]
+    conversation_name: str | None
     conversation: int = 0
     earlier: "ModelCall | None" = None
     answer_at: int = 0
@@ -83,7 +84,7 @@ class Conversations:
         encoded = self._records.get(answer_key(self._task, step.child)) if request.has_stages else step.result
         result = msgspec.json.decode(encoded or b"null")
         output = answer_messages(result, step.spend.finish_reason if step.spend else None) if encoded else []
-        call = self.calls[listed.id] = ModelCall(listed.id, step, request, output)
+        call = self.calls[listed.id] = ModelCall(listed.id, step, request, output, listed.name.conversation)
         names = self._pieces.names(request.messages)
         if request.previous_response:
             call.earlier = self._by_response.get(request.previous_response)
@@ -108,7 +109,8 @@ class Conversations:
             same_request = _ended_before(call, self._by_request.get(hash(tuple(names[:at])), ()))
             same_in_both = [earlier for earlier in same_request if earlier in same_exchange]
             if candidates := same_in_both or same_exchange or same_request:
-                call.earlier = candidates[-1]
+                same_name = [earlier for earlier in candidates if earlier.conversation_name == call.conversation_name]
+                call.earlier = (same_name or candidates)[-1]
                 call.answer_at = at
                 return
 
