@@ -51,6 +51,10 @@ async def score(context: Context, text: str):
     return json.loads(await ask(context, "score", f"A {text}"))
 
 
+async def score_in_step(context: Context, text: str):
+    return await context.step("parse", score, context, text)
+
+
 async def grade(context: Context, text: str):
     draft = await ask(context, "draft", f"Draft {text}")
     grades = await asyncio.gather(*(ask(context, n, f"{n} {draft}") for n in "AB"))

@@ -174,6 +174,15 @@ def test_ask_again_replaces_a_rejected_answer_that_a_new_batch_has_reused(job):
     assert job.run("score", "--ask-again") == 1
 
 
+def test_ask_again_replaces_an_answer_although_the_step_around_it_has_started_again(job):
+    job.options = ("--max-attempts", "2")
+    job.override = rejecting_once("A")
+    job.rows("a")
+    job.run("score_in_step", status=1)
+    assert "also add --ask-again" in job.output
+    assert job.run("score_in_step", "--ask-again") == 1
+
+
 def test_ask_again_keeps_an_answer_that_a_step_has_followed(job):
     job.options = ("--max-attempts", "1")
     job.rows("a")

@@ -70,7 +70,9 @@ class LastCalls:
     async def _last_calls(self, row: Outcome) -> dict[str, StepRecord]:
         """Return a row's last model calls by key. Those inside a step that has succeeded would not be reached again."""
         steps = await self._steps(row)
-        last_start_us = max((step.started_us for step in steps.values()), default=0)
+        # A step around others starts again with its function, so only the inner ones show when it first began.
+        outer_keys = {key.rpartition("/")[0] for key in steps}
+        last_start_us = max((step.started_us for key, step in steps.items() if key not in outer_keys), default=0)
         succeeded = {key: step for key, step in steps.items() if step.state == "succeeded"}
         kept_steps = (key for key, step in succeeded.items() if step.kind == "step" and not _is_agent_request(key))
         inside_steps = tuple(f"{key}/" for key in kept_steps)
