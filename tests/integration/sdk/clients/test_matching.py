@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 from itertools import count
 from types import SimpleNamespace
+from uuid import UUID
 
 import pytest
 
@@ -193,3 +194,15 @@ async def test_answers_are_kept_after_another_error_or_a_rejection_that_was_caug
 
     assert await (await start(scheduler, handler)).result(LIMIT_S) == "answer 4"
     assert len(service.requests) == 4
+
+
+async def test_a_uuid_names_the_same_conversation_as_its_text(scheduler, service):
+    customer = UUID(int=5)
+
+    async def function(context, is_second):
+        with durable(context, conversation=str(customer) if is_second else customer):
+            return await ask("Hi")
+
+    first, second = await run_twice(scheduler, function)
+    assert first == second
+    assert len(service.requests) == 1
