@@ -147,7 +147,7 @@ async def test_a_newly_marked_tool_runs_once_more(tmp_path, service):
     assert effects == ["mail", "mail", "refund"]
 
 
-async def test_a_tool_that_no_longer_needs_approval_runs_despite_a_denial(tmp_path, service):
+async def test_a_tool_that_no_longer_needs_approval_still_follows_a_denial(tmp_path, service):
     effects = []
     await deploy(tmp_path, effects, Release(), Release(refund_needs_approval=False), approved=False)
-    assert effects == ["mail", "refund"]
+    assert effects == ["mail"]
