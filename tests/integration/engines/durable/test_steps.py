@@ -270,6 +270,39 @@ async def test_a_replay_keeps_an_earlier_step_that_is_only_named_like_an_inner_o
     assert ran == ["file", "index", "index"]
 
 
+@pytest.mark.parametrize("kind", ["step", "call"])
+async def test_a_replay_keeps_a_parallel_step_that_is_only_named_like_an_outer_one(scheduler, kind):
+    ran = []
+    broken = [True]
+    has_begun = asyncio.Event()
+    has_logged = asyncio.Event()
+
+    @scheduler.handler()
+    async def pay():
+        ran.append("pay")
+        has_begun.set()
+        await has_logged.wait()
+
+    @scheduler.handler(max_attempts=1)
+    async def order(context: Context):
+        async def log():
+            await has_begun.wait()
+            await asyncio.sleep(0.2)  # a step's start is measured a little late
+            await context.step("pay/log", ran.append, "log")
+            has_logged.set()
+
+        await asyncio.gather(context.step("pay", pay) if kind == "step" else context.call("pay", "pay"), log())
+        assert not broken
+
+    task = await scheduler.submit("order")
+    with pytest.raises(errors.TaskFailed):
+        await task.result(LIMIT_S)
+    broken.clear()
+    await scheduler.replay(task.id, from_step="pay/log")
+    await task.result(LIMIT_S)
+    assert ran == ["pay", "log", "log"]
+
+
 @pytest.mark.parametrize(
     "value, words", [("x" * (33 << 20), "the limit is"), (object(), "its result")], ids=["large", "not JSON"]
 )
