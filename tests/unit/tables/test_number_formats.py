@@ -25,6 +25,7 @@ def notes_on(folder, cells, prompt_columns=("when",)):
         ([(90210, "00000"), (2134, "00000")], "leading zeros"),
         ([(21341234, r"00000\-0000")], "leading zeros"),
         ([(7, '"No. "000')], "leading zeros"),
+        ([(1200, "$#,##0"), (0.075, "0.0%")], "percentages"),
         ([(0, '"$"#,##0.00_);("$"#,##0.00)')], "the currency sign or unit '$'"),
         ([(12.5, "$#,##0.00")], "the currency sign or unit '$'"),
         ([(12.5, r"#,##0.00\ [$€-407];[Red]\-#,##0.00\ [$€-407]")], "the currency sign or unit '€'"),

@@ -43,10 +43,15 @@ def changed_columns(stream: IO[bytes], sheet_path: str, columns: Iterable[int], 
             return {}
         rows = dict(lines)
         numeric = [column for column in columns if not _NUMBER_TYPES.isdisjoint(map(type, _cells(rows, column)))]
-        if not numeric:
-            return {}
-        with archive.open(sheet_path) as xml:
-            return _search(xml, rows, numeric, formats)
+        changed: dict[int, str] = {}
+        # In a column with both, changed digits matter more than a missing unit.
+        for is_searched in (_may_change_digits, _unit):
+            searched = {index: code for index, code in formats.items() if is_searched(code)}
+            undecided = [column for column in numeric if column not in changed]
+            if searched and undecided:
+                with archive.open(sheet_path) as xml:
+                    changed |= _search(xml, rows, undecided, searched)
+        return changed
 
 
 def _cells(rows: _Rows, column: int) -> Iterator[Any]:
@@ -62,12 +67,12 @@ def _changing_formats(archive: zipfile.ZipFile) -> dict[int, str]:
     for custom in styles.iterfind("{*}numFmts/{*}numFmt"):
         codes[custom.get("numFmtId", "")] = custom.get("formatCode", "")
     used = [codes.get(style.get("numFmtId", "0"), "") for style in styles.iterfind("{*}cellXfs/{*}xf")]
-    changing = set(filter(_may_change_meaning, set(used)))
+    changing = {code for code in set(used) if _may_change_digits(code) or _unit(code)}
     return {index: code for index, code in enumerate(used) if code in changing}
 
 
-def _may_change_meaning(code: str) -> bool:
-    return is_timedelta_format(code) or _is_percentage(code) or _width(code) > 1 or bool(_unit(code))
+def _may_change_digits(code: str) -> bool:
+    return is_timedelta_format(code) or _is_percentage(code) or _width(code) > 1
 
 
 def _search(xml: IO[bytes], rows: _Rows, columns: Iterable[int], formats: Mapping[int, str]) -> dict[int, str]:
