@@ -271,3 +271,11 @@ def test_the_fields_of_a_nested_object_are_compared_one_by_one(command, provider
     provider.script = lambda request: chat(json.dumps({"style": {"reason": request.body["model"], "score": 4}}))
     words = ("compare", "in.csv", "--prompt", "It's {text}", "--model", "big", "--model", "poor", "--limit", "4")
     assert "by field: style.reason 0.0%, style.score 100.0%" in command(*words, "--schema", "schema.json")
+
+
+def test_the_fields_of_a_schema_in_the_models_declarations_are_compared_too(command, provider):
+    schema = 'schema = {type = "object", properties = {reason = {type = "string"}, score = {type = "integer"}}}\n'
+    Path("wsaios.toml").write_text(f"[models.big]\n{schema}[models.poor]\n{schema}", encoding="utf-8")
+    provider.script = lambda request: chat(json.dumps({"reason": request.body["model"], "score": 4}))
+    words = ("compare", "in.csv", "--prompt", "It's {text}", "--model", "big", "--model", "poor", "--limit", "4")
+    assert "by field: reason 0.0%, score 100.0%" in command(*words)
