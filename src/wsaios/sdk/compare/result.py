@@ -74,6 +74,10 @@ class Agreement(msgspec.Struct, frozen=True):
     share: float
     fields: dict[str, float] = {}
 
+    def __hash__(self) -> int:
+        """Leave out `fields`, since a dict has no hash."""
+        return hash((self.first, self.second, self.rows, self.share))
+
 
 class ComparisonResult(msgspec.Struct, frozen=True, kw_only=True):
     """What `compare` found. Printing it gives a summary.

@@ -2,6 +2,7 @@
 
 from wsaios.batches.trial.method import Method
 from wsaios.sdk.compare.answers import Answers
+from wsaios.sdk.compare.result import Agreement
 
 FAILED = None
 
@@ -29,3 +30,8 @@ def test_only_the_fields_of_both_candidates_are_compared():
     one = answers(["style", "facts", "tone"], {"style": 1, "facts": 1, "tone": 1})
     other = answers(["style", "facts"], {"style": 1, "facts": 2})
     assert one.agreement_by_field(other, [0]) == {"style": 1.0, "facts": 0.0}
+
+
+def test_agreements_can_be_members_of_a_set():
+    pairs = [Agreement("big", "small", 10, 0.0, {"style": 0.5, "facts": 1.0}) for _ in range(2)]
+    assert len(set(pairs)) == 1
