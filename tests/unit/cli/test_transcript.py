@@ -97,3 +97,9 @@ def test_a_long_answer_does_not_hide_its_tool_calls_among_the_steps():
     _, row = step_lines([TaskStep("ask", "call", "succeeded", AT, result={"choices": [{"message": answer}]})])
     assert row.endswith(f'  {"a " * 149}a…  pay({{"amount":42}})')
     assert "Hm" not in row
+
+
+def test_a_response_without_words_shows_its_json_among_the_steps():
+    failed = {"object": "response", "output": [], "error": {"message": "overloaded"}}
+    _, row = step_lines([TaskStep("ask", "step", "succeeded", AT, result=failed)])
+    assert row.endswith('"error":{"message":"overloaded"}}')
