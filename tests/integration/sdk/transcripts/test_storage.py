@@ -102,3 +102,16 @@ async def test_a_handler_that_answers_an_online_call_keeps_nothing(scheduler):
     task = await start(scheduler, ask, transient=True)
     await eventually(task.status, lambda status: status.state == "succeeded")
     assert await records(scheduler) == []
+
+
+async def test_the_functions_below_an_online_call_keep_nothing(scheduler):
+    async def delegate(context: Context):
+        await context.call("one", "ask")
+        await context.call_many("many", "ask", [{}])
+
+    scheduler.add_handler("ask", ask)
+    task = await start(scheduler, delegate, transient=True)
+    await eventually(task.status, lambda status: status.state == "succeeded")
+    assert await records(scheduler) == []
+    await transcript_of(scheduler, delegate)
+    assert len(await records(scheduler, REQUESTED)) == 2

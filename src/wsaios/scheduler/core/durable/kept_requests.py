@@ -2,7 +2,9 @@
 
 from typing import Final
 
+from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.durable import prefix_of
+from wsaios.kernel.ids import decode
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.task import Flag, Task
 from wsaios.kernel.transcript import REQUESTED, REQUESTS, CutRequest, piece_key, request_key
@@ -20,8 +22,8 @@ class KeptRequests:
         self._stored: dict[int, set[bytes]] = {}
 
     def keep(self, parent: Task, child: Task, request: CutRequest) -> None:
-        """Store the request of a new child, unless its parent answers a request to the gateway."""
-        if parent.body.flags & Flag.TRANSIENT:
+        """Store the request of a new child, unless its parent works for a request to the gateway."""
+        if self._serves_gateway(parent):
             return
         records = self._table.commit.records
         stored = self._stored.pop(parent.id, set())
@@ -40,3 +42,9 @@ class KeptRequests:
     def forget(self, task_id: int) -> None:
         """Free the memory for a task that has ended."""
         self._stored.pop(task_id, None)
+
+    def _serves_gateway(self, task: Task) -> bool:
+        """Return whether a task is a gateway request or below one. Such a request is in memory until it ends."""
+        above = self._table.lineages.of(task).above
+        ancestors = [self._table.tasks.get(decode(name)) for name in above if kind_of(name) == "task"]
+        return any(other is not None and other.body.flags & Flag.TRANSIENT for other in (task, *ancestors))
