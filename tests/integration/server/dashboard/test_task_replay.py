@@ -65,3 +65,16 @@ def test_a_submitter_is_not_offered_to_replay(served, page):
     open_page(page, key, "#/tasks?state=failed")
     expect(page.locator("main")).to_contain_text(task)
     expect(page.locator("main button")).to_have_count(0)
+
+
+def test_the_list_and_the_replay_say_that_they_leave_out_model_calls(served, page):
+    hint = "Model calls are hidden unless you choose “Show model calls”."
+    key = served.new_key(unique(), "operator")
+    open_page(page, key, "#/tasks?state=failed")
+    expect(page.locator(".empty")).to_contain_text(hint)
+    failed_task(served.client(key))
+    questions = []
+    page.on("dialog", lambda dialog: questions.append(dialog.message))
+    press(page, "Replay failed tasks")
+    expect(page.get_by_role("dialog").locator("dd")).to_have_text(["1", "0", "0"])
+    assert questions == [f"Failed tasks that match these filters: 1. Replay them?\n{hint}"]

@@ -73,12 +73,13 @@ export const filterValues = (query, filters) =>
 
 /**
  * Add a list to the page, and return the function that draws its current page. The items are those at `path`, or those
- * that `read` returns for the filters, a cursor and a limit.
+ * that `read` returns for the filters, a cursor and a limit. `hint` is shown if the filters match nothing.
  */
-export function listView({ root, query }, { head, path, read, filters, columns, otherwise, paged = true }) {
+export function listView({ root, query }, { head, path, read, filters, columns, otherwise, hint, paged = true }) {
   const list = card(null, empty(t("Loading…")));
   const wanted = filterValues(query, filters);
-  const nothing = () => (Object.values(wanted).some(Boolean) ? empty(t("Nothing matches these filters.")) : otherwise);
+  const isFiltered = Object.values(wanted).some(Boolean);
+  const nothing = () => (isFiltered ? empty(t("Nothing matches these filters."), hint) : otherwise);
   root.append(head, filterFields(query, filters), list);
   return async () => {
     try {

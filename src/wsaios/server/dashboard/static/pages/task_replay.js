@@ -90,18 +90,19 @@ async function replayAll(ids, signal) {
   closeButton.focus();
 }
 
-/** Return the button for a list with these filters, if they can select failed tasks. */
-export function replayButton(filters, signal) {
+/** Return the button for a list with these filters, if they can select failed tasks. `hint` says what it hides. */
+export function replayButton(filters, hint, signal) {
   const state = FAILED_STATES.filter((name) => !filters.state || filters.state.includes(name));
   if (!hasRole("operator") || !state.length) return null;
+  const withHint = (words) => (hint ? `${words}\n${hint}` : words);
   const onclick = busy(async () => {
     const { ids, hasMore } = await matchingTasks({ ...filters, state });
     if (signal.aborted) return;
-    if (!ids.length) throw new Error(t("No failed task matches these filters."));
+    if (!ids.length) throw new Error(withHint(t("No failed task matches these filters.")));
     const question = hasMore
       ? t("Replay the oldest {0} of the failed tasks that match these filters?", number(ids.length))
       : t("Failed tasks that match these filters: {0}. Replay them?", number(ids.length));
-    if (confirm(question)) await replayAll(ids, signal);
+    if (confirm(withHint(question))) await replayAll(ids, signal);
   });
   return h("button", { onclick }, t("Replay failed tasks"));
 }

@@ -83,8 +83,9 @@ export function taskList(page) {
   const selected = filterValues(page.query, filters);
   const isFiltered = Object.values(selected).some(Boolean);
   if (!isSearch) filters.push(["model_calls", t("Show model calls"), CHECKBOX]);
+  const hint = model_calls === "false" && t("Model calls are hidden unless you choose “Show model calls”.");
   return pagedList(page, {
-    head: heading(t("Tasks"), null, isFiltered && replayButton({ ...selected, model_calls }, page.signal)),
+    head: heading(t("Tasks"), null, isFiltered && replayButton({ ...selected, model_calls }, hint, page.signal)),
     read: (parameters) => get("/tasks", { ...parameters, model_calls }),
     search: "argument",
     filters,
@@ -98,7 +99,8 @@ export function taskList(page) {
       [t("Cost"), (task) => task.usage && cost(task.usage), "number"],
       [t("Details"), briefDetails, "text"],
     ],
-    otherwise: empty(t("No tasks yet"), t("Model calls are hidden unless you choose “Show model calls”.")),
+    otherwise: empty(t("No tasks yet"), hint),
+    hint,
   });
 }
 
