@@ -14,7 +14,7 @@ from tests.servers.otlp import collecting, tree
 from wsaios import Context, ModelOutput, Scheduler
 from wsaios.clients import durable, step
 from wsaios.kernel.errors import TaskFailed
-from wsaios.monitoring.traces import export
+from wsaios.monitoring.traces import export, recorder
 from wsaios.scheduler.core.durable import functions
 from wsaios.sdk import pydantic_ai as integration
 
@@ -201,3 +201,19 @@ async def test_work_that_a_task_without_a_trace_submits_is_sampled_by_itself(tra
         await asyncio.gather(*(task.result() for task in tasks))
     roots = {line for line in tree(collector.spans) if not line.startswith(" ")}
     assert roots == {"task submit", "task model/chat", "batch model/chat"}
+
+
+@pytest.mark.parametrize("ratio", [1, 0.5])
+async def test_a_sampled_batch_has_spans_for_the_calls_of_all_its_rows(traced, collector, monkeypatch, ratio):
+    async def ask(context: Context, prompt: str) -> None:
+        await context.call("one", "model/chat", {"prompt": prompt})
+        await context.call_many("many", "model/chat", [{"prompt": prompt}])
+
+    monkeypatch.setattr(recorder, "MAX_ROWS", 1)
+    async with traced(ratio) as scheduler:
+        scheduler.add_handler("ask", ask)
+        for number in range(10):
+            await (await scheduler.submit_many("ask", [{"prompt": f"{number} {row}"} for row in range(3)])).wait()
+    batches = len(collector.named("batch ask"))
+    assert len(collector.named("task ask")) == batches
+    assert len(collector.named("task model/chat")) == 6 * batches
