@@ -1,7 +1,9 @@
 """Transcripts from workers, commands and the service."""
 
+import asyncio
 import json
 import os
+import re
 import shlex
 import sys
 
@@ -13,7 +15,8 @@ from tests.integration.sdk.transcripts.refund_app import STORY
 from tests.polling import TIMEOUT_S, until
 from tests.servers.wsaios_copy import CopyProcess
 from tests.servers.wsaios_serve import ROOT, Served
-from wsaios import Client
+from wsaios import Client, Context, Scheduler
+from wsaios.kernel.errors import TaskFailed
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
@@ -63,6 +66,27 @@ def test_a_row_of_a_commands_batch_has_a_transcript(folder, service):
     with Client(f"sqlite:///{folder}/wsaios.db") as client:
         [row] = [status for status in client.tasks() if status.row == 2]
         assert said(*client.task_transcript(row.id)) == ["user: What is the capital of Japan?", "assistant: Tokyo"]
+
+
+def test_the_command_says_that_a_cached_answer_was_free_and_why_the_task_failed(folder, service):
+    async def ask_twice(context: Context) -> None:
+        for _ in range(2):
+            await context.call("ask", "model/chat", {"prompt": "Peru"})
+        raise ValueError("no total\x1b[2J")
+
+    async def run():
+        async with Scheduler(f"sqlite:///{folder}/wsaios.db") as scheduler:
+            scheduler.add_model("chat", price={"input": 1000, "output": 1000}, cache=True)
+            scheduler.add_handler("ask_twice", ask_twice, max_attempts=1)
+            task = await scheduler.submit("ask_twice")
+            with pytest.raises(TaskFailed):
+                await task.result(TIMEOUT_S)
+        return task.id
+
+    task_id = asyncio.run(run())
+    printed = wsaios(folder, "task", "transcript", task_id)
+    assert re.findall(r" out  (.+)", printed.stdout) == ["cost 0.009", "cost 0.00"]
+    assert printed.stderr == f"wsaios: {task_id} failed: ValueError: no total\\x1b[2J\n"
 
 
 def test_the_route_has_pages_and_needs_a_submitter_of_the_tenant(folder, service):
