@@ -1,4 +1,4 @@
-"""The agent of "Find out what an agent did", on a model that mistakes cents for euros."""
+"""The agent of "Find out what an agent did", on a model that mistakes cents for euros, and that of the README."""
 
 import json
 import re
@@ -7,11 +7,13 @@ import sys
 
 import pytest
 
-from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.agents.guide_app import follow_script, working
+from tests.acceptance.docs.documents import DOCS, ENGLISH, blocks
 from tests.acceptance.docs.environments import environment
 from tests.acceptance.docs.following import commands, matches
 from tests.acceptance.model_service import Reply, model_service
 from tests.forking import forked
+from tests.polling import TIMEOUT_S, until
 from wsaios import Client
 
 pytestmark = pytest.mark.slow
@@ -57,3 +59,16 @@ def test_the_guides_agent_has_the_transcript_that_it_shows(tmp_path):
     assert run("-m", "wsaios", "task", "list", "--argument", "ticket_id=T-1042", "--ids").split() == [task_id]
     with Client(f"sqlite:///{tmp_path}/wsaios.db") as client:
         assert runpy.run_path(tmp_path / "audit.py")["tool_calls"](client, task_id) == CALLS
+
+
+def test_the_readmes_agent_waits_for_approval_and_has_a_transcript(tmp_path):
+    [example] = [block for block in blocks(ENGLISH) if block.file == "support.py"]
+    (tmp_path / example.file).write_text(example.text)
+    with model_service() as service, working("support", tmp_path, service), Client(f"{tmp_path}/wsaios.db") as client:
+        service.script = follow_script
+        task = client.submit("support", {"ticket_id": "T-1", "message": "Please refund order A17"})
+        asked, approval = until(task.transcript, lambda entries: entries and entries[-1].event)
+        task.signal(approval.event, True)
+        assert task.result(timeout_s=TIMEOUT_S) == "refunded 40 for A17"
+    assert asked.input == [{"role": "user", "parts": [{"type": "text", "content": "Please refund order A17"}]}]
+    assert len(service.requests) == 2
