@@ -221,6 +221,7 @@ async def main(folder: str, port: int) -> None:
         work.append(asyncio.create_task(submit_work(scheduler)))
         print(f"Open {listener.address}/ui/ and sign in with {key}")
         print(f"An agent that is about to refund too much: {listener.address}/ui/#/tasks/{agent_run.id}")
+        print(f"Its transcript in a terminal: wsaios task transcript {agent_run.id} --ledger {folder}/demo.db")
         print(f"A labelled batch, with its accuracy: {listener.address}/ui/#/batches/{batch}?view=accuracy")
         print("Under “Schedules”, run a job now. Under “Workflows”, start one.")
         print("Under “Goals”, watch a site learn from simulated ranks.")
