@@ -655,8 +655,22 @@ async def test_a_failed_clean_up_is_not_retried_if_that_would_start_a_thread_aga
     assert (record.kind, record.clean_up_task, tries) == ("failed", None, ["free"])
 
 
+async def waits_in_a_group():
+    async with asyncio.TaskGroup() as group:
+        group.create_task(asyncio.Event().wait())
+
+
+WAITS = [
+    lambda: asyncio.sleep(LIMIT_S),
+    lambda: asyncio.Queue().get(),
+    lambda: asyncio.wait_for(asyncio.Event().wait(), LIMIT_S),
+    lambda: asyncio.wait([asyncio.Future()]),
+    waits_in_a_group,
+]
+
+
 @pytest.mark.parametrize("in_own_task", [False, True])
-@pytest.mark.parametrize("awaits", [lambda: asyncio.sleep(LIMIT_S), lambda: asyncio.Queue().get()])
+@pytest.mark.parametrize("awaits", WAITS)
 async def test_a_failed_clean_up_is_retried_if_the_coroutine_was_only_waiting(scheduler, awaits, in_own_task):
     task, tries = await cancel_outside_steps(scheduler, awaits, in_own_task=in_own_task)
     await clean_up_task_of(scheduler, task)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from traceback import walk_tb
 from typing import Final
 
-_WAITING_MODULES: Final = ("asyncio.locks", "asyncio.queues")
+_WAITING_MODULES: Final = ("asyncio.locks", "asyncio.queues", "asyncio.taskgroups", "asyncio.tasks")
 
 
 def is_handling_cancellation() -> bool:
@@ -25,7 +25,7 @@ def follows_cancellation(error: BaseException | None) -> bool:
 
 
 def was_only_waiting(error: BaseException | None) -> bool:
-    """Return whether the cancellation that led to `error` arrived in asyncio's `sleep`, or in a lock, event or queue.
+    """Return whether the cancellation that led to `error` arrived in one of asyncio's ways to sleep or wait.
 
     Any other ``await`` may have started work, such as a thread, which a replay would start again.
     """
@@ -33,7 +33,7 @@ def was_only_waiting(error: BaseException | None) -> bool:
     if not cancellations or cancellations[-1].__traceback__ is None:
         return False
     *_, (frame, _) = walk_tb(cancellations[-1].__traceback__)
-    return frame.f_code is asyncio.sleep.__code__ or frame.f_globals.get("__name__") in _WAITING_MODULES
+    return frame.f_globals.get("__name__") in _WAITING_MODULES
 
 
 def _chain(error: BaseException | None) -> Iterator[BaseException]:
