@@ -144,3 +144,25 @@ async def test_a_failure_that_the_clean_up_itself_collects_is_not_retried(schedu
     task = await trip.cancel(scheduler, tolerant, order_key="seat")
     await assert_nothing_follows(scheduler, task)
     assert trip.has_failed
+
+
+async def test_a_function_that_returns_does_not_wait_for_a_task_that_its_clean_up_has_started(scheduler):
+    background = []
+
+    async def leaves_a_task(trip, context):
+        freed = asyncio.Event()
+
+        async def free_and_watch():
+            await context.step("free", int)
+            freed.set()
+            await asyncio.Event().wait()
+
+        try:
+            await confirm_both(trip, context, "hotel")
+        except asyncio.CancelledError:
+            background.append(asyncio.create_task(free_and_watch()))
+            await freed.wait()
+
+    task = await Trip().cancel(scheduler, leaves_a_task, order_key="seat")
+    await assert_nothing_follows(scheduler, task)
+    assert background[0].cancel()
