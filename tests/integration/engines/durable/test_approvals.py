@@ -250,6 +250,11 @@ async def in_gather(context, limit, ask):
     return await ask(amount)
 
 
+async def beside_a_slower_step(context, limit, ask):
+    amount, _ = await asyncio.gather(limit(), context.sleep("pause", 0.05))
+    return await ask(amount)
+
+
 async def before_a_task(_context, limit, ask):
     return await asyncio.create_task(ask(await limit()))
 
@@ -265,7 +270,9 @@ async def before_another_step(context, limit, ask):
     return await ask(amount)
 
 
-@pytest.mark.parametrize("shape", [in_own_chain, in_gather, before_a_task, for_each_item, before_another_step])
+@pytest.mark.parametrize(
+    "shape", [in_own_chain, in_gather, beside_a_slower_step, before_a_task, for_each_item, before_another_step]
+)
 async def test_a_removed_step_voids_the_approval_and_one_replay_asks_again(scheduler, shape):
     clock = count()
 
@@ -351,6 +358,43 @@ async def test_work_beside_a_wait_may_fall_behind_it_after_a_restart(scheduler, 
         in_task, inline = (ask, upload) if beside == "parent" else (upload, ask)
         other = asyncio.create_task(in_task())
         await (asyncio.create_task(inline()) if beside == "sibling" else inline())
+        await other
+
+    seen = twice(scheduler, function)
+    task = await scheduler.submit("twice")
+    await task.signal("approval", True)
+    await task.result(LIMIT_S)
+
+    assert len(seen) == 2
+
+
+@pytest.mark.parametrize("begins_at_once", [False, True])
+async def test_work_beside_a_gather_may_fall_behind_the_next_wait_after_a_restart(scheduler, begins_at_once):
+    clock = count()
+    is_first = iter([True, False])
+
+    async def function(context):
+        is_first_start = next(is_first)
+        drafting = asyncio.Event()
+        uploaded = asyncio.Event()
+        answered = asyncio.Event()
+
+        async def draft():
+            drafting.set()
+            await uploaded.wait()
+
+        async def upload():
+            if begins_at_once:
+                await context.step("connect", int)
+            await (drafting if is_first_start else answered).wait()
+            await context.step("upload", lambda: "url")
+            uploaded.set()
+
+        await context.step("load", int)
+        other = asyncio.create_task(upload())
+        await asyncio.gather(context.step("draft", draft), context.step("look up", int))
+        await context.wait_for("approval", show={"at": next(clock)})
+        answered.set()
         await other
 
     seen = twice(scheduler, function)
