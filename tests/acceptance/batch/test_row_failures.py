@@ -93,6 +93,13 @@ def test_the_outage_timeout_stops_the_run_and_fails_no_row(job, function):
     assert job.run(function) == 6
 
 
+@pytest.mark.parametrize("flags", [(), ("--outage-timeout", "600")])
+def test_a_given_outage_timeout_is_told_from_its_default(job, flags):
+    job.rows("a")
+    job.run("score", *flags)
+    assert ("stops_for_calls" in job.folder.run("batch", "list", "--json").out) is bool(flags)
+
+
 @pytest.mark.parametrize("given, declared", [(2, 5), (5, 2)])
 def test_the_lower_of_running_and_the_models_own_limit_applies(job, given, declared):
     lock, pair = Lock(), Barrier(2, timeout=60)

@@ -7,7 +7,7 @@ from wsaios.kernel.batch_definition import BatchDefinition, put_definition, stop
 from wsaios.kernel.durable import StepWait
 from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
-from wsaios.kernel.ports.events import Act, LookedUp, OpenBatch, Reported, Scope, SealBatch, StageRows
+from wsaios.kernel.ports.events import Act, DefineBatch, LookedUp, OpenBatch, Reported, Scope, SealBatch, StageRows
 from wsaios.kernel.stop_report import StopReport
 from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
 from wsaios.kernel.usage import Spend
@@ -27,7 +27,7 @@ class RowCalls(Rig):
 
     def add(self, texts, *, tenant="default", meta=(("reuses_calls", True),), **options):
         """Submit a row for each text, and return their running attempts."""
-        meta = {"key": "plan", **dict(meta)}
+        meta = {"key": "plan", "stops_for_calls": True, **dict(meta)}
         holding = {"hold": True, "on_stop": "pause", "outage_timeout_s": OUTAGE_TIMEOUT_S}
         put_definition(meta, BatchDefinition(**holding | options))
         self.tenant = tenant
@@ -83,6 +83,11 @@ class RowCalls(Rig):
 
     def report(self, ended):
         self.wait(0.001, Reported(None, [ended]))
+
+    def run_again(self, **options):
+        """Replace the batch's options, as a repeated command does."""
+        holding = {"hold": True, "on_stop": "pause"}
+        self.wait(0.001, DefineBatch("defined", self.batch, holding | options, anew=True))
 
     def resume(self):
         self.wait(0.001, Act("resumed", "resume", Scope("batch", self.batch)))

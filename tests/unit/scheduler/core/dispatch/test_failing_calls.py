@@ -97,11 +97,11 @@ def test_an_error_from_before_the_resume_neither_stops_the_batch_again_nor_fails
     assert (rig.stop, failed_rows(rig)) == (None, 0)
 
 
-def keep_failing(rig, seconds):
-    for _ in range(seconds):
+def keep_failing(rig, seconds, *, step_s=1):
+    for _ in range(seconds // step_s):
         for call in rig.look_up():
             rig.fail(call, Cause.OUTAGE)
-        rig.wait(1)
+        rig.wait(step_s)
 
 
 def test_an_outage_holds_the_calls_and_stops_the_batch_at_its_timeout(rig):
@@ -121,6 +121,26 @@ def test_an_outage_holds_the_calls_and_stops_the_batch_at_its_timeout(rig):
     rig.resume()
     keep_failing(rig, OUTAGE_TIMEOUT_S - 2)
     assert rig.stop is None
+
+
+def test_without_a_given_timeout_a_call_waits_for_an_hour_and_then_raises(rig):
+    (row,) = rig.add("a")
+    rig.run_again()
+    rig.begin_call(row, "ask", "why?")
+    keep_failing(rig, 3540, step_s=60)
+    assert (rig.stop, rig.replies.get((row.task, "ask"))) == (None, None)
+    keep_failing(rig, 600, step_s=60)
+    assert (rig.stop, rig.replies[row.task, "ask"].state) == (None, "failed")
+
+
+@pytest.mark.parametrize("meta, stop", [({"reuses_calls": True}, "outage"), ({}, None)])
+def test_a_given_timeout_of_ten_minutes_applies_unless_an_old_command_sent_it(rig, meta, stop):
+    (row,) = rig.add("a", meta=meta)
+    rig.run_again()
+    rig.run_again(outage_timeout_s=600.0)
+    rig.begin_call(row, "ask", "why?")
+    keep_failing(rig, 900, step_s=60)
+    assert rig.stop == stop
 
 
 def test_a_call_that_fails_while_others_are_answered_is_at_fault_after_the_timeout(rig):
