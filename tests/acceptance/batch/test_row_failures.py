@@ -82,6 +82,14 @@ def test_a_request_that_alone_is_forbidden_fails_its_row(job):
     assert len(job.results) == 2
 
 
+@pytest.mark.parametrize("function", ["score", "reply_with_many"])
+def test_several_forbidden_rows_fail_and_the_others_are_written(job, function):
+    job.override = lambda request: error(403, "not this one") if "banned" in prompt_of(request) else None
+    job.rows("a", "b", "banned 1", "banned 2", "banned 3")
+    job.run(function, status=1)
+    assert len(job.results) == 2
+
+
 @pytest.mark.parametrize("function", ["reply", "reply_with_many"])
 def test_the_outage_timeout_stops_the_run_and_fails_no_row(job, function):
     job.override = lambda _: error(502, "down")
