@@ -49,6 +49,13 @@ def test_a_pool_of_the_default_size_warns_once_as_it_passes_the_limit(cgroup, sl
     assert all("lanes={'process': 2}" in message for message in warnings)
 
 
+def test_a_pool_does_not_warn_of_the_processes_of_waiting_calls_without_a_limit(cgroup):
+    warnings = []
+    watch = CpuLimitWatch(LaneSpec("process", 16, "process"), lambda message, **_: warnings.append(message))
+    watch.check(17)
+    assert warnings == []
+
+
 @pytest.mark.parametrize(
     "limit, slots, is_warned", [("200000", None, True), ("200000", 16, False), ("max", None, False)]
 )

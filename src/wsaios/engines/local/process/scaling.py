@@ -61,12 +61,13 @@ class CpuLimitWatch:
 
     def __init__(self, spec: LaneSpec, warn: Warn) -> None:
         self._lane = spec.name
+        self._slots = spec.slots
         self._warn = warn
         self._is_watching = spec.processes.count is None and spec.slots == len(usable_cpus())
 
     def check(self, workers: int) -> None:
-        """Record that the pool has grown to this many workers."""
-        if self._is_watching and workers > (cpu_limit := usable_cpu_count()):
+        """Record that the pool has grown to this many workers. Those beyond its slots hold calls that are waiting."""
+        if self._is_watching and min(workers, self._slots) > (cpu_limit := usable_cpu_count()):
             self._is_watching = False
             self._warn(
                 "this lane starts a process for each CPU, which is more than its container's CPU limit; "
