@@ -183,6 +183,18 @@ def test_ask_again_replaces_an_answer_although_the_step_around_it_has_started_ag
     assert job.run("score_in_step", "--ask-again") == 1
 
 
+@pytest.mark.parametrize("function, cut_calls", [("score", 1), ("grade_with_many", 2)])
+def test_an_answer_that_was_cut_off_is_not_counted_once_it_has_been_replaced(job, function, cut_calls):
+    job.options = ("--max-attempts", "1", "--json")
+    job.override = lambda request: None if prompt_of(request) == "Draft a" else chat("[", "length")
+    job.rows("a")
+    job.run(function, status=1)
+    assert json.loads(job.output.splitlines()[-1])["truncated_calls"] == cut_calls
+    job.override = lambda _: None
+    job.run(function, "--ask-again")
+    assert json.loads(job.output.splitlines()[-1])["truncated_calls"] == 0
+
+
 def test_ask_again_keeps_an_answer_that_a_step_has_followed(job):
     job.options = ("--max-attempts", "1")
     job.rows("a")

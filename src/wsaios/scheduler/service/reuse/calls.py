@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.answer_index import IndexEntry
 from wsaios.kernel.ids import IdRange, walk
-from wsaios.kernel.ports.ledger import Reads
+from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
 from wsaios.kernel.reuse import Calls, FoundRow, bound_handler
 from wsaios.scheduler.service.reuse.digests import Request
 from wsaios.scheduler.service.reuse.entries import candidates_for, number_entries
@@ -43,6 +43,7 @@ def enter_calls(
     number_entries(reads, entries, origins.aliases, replaces)
     number_entries(reads, bound_entries, origins.aliases, replaces)
     repeated = _repeated_elsewhere(reads, origins, entries)
+    truncated = _truncated_calls(reads, entries, replaces)
     wanted = []
     for (row, entry), bound_entry in zip(rows, bound_entries, strict=True):
         row.bound_entry = bound_entry
@@ -50,6 +51,7 @@ def enter_calls(
         if rejected := replaces.get(row.task):
             # These overwrite the entries of the rejected answer with ones that have none.
             row.other_entries += (replace(entry, task=rejected), replace(bound_entry, task=rejected))
+            row.replaces_truncated = rejected in truncated
         else:
             wanted.append((row, bound_entry if entry.digest in repeated else entry))
     return wanted
@@ -79,6 +81,15 @@ def _replaced_calls(reads: Reads, calls: Calls) -> dict[int, int]:
         return {}
     later_ids, earlier_ids = (walk([IdRange(*bounds) for bounds in batch.ranges]) for batch in (later, earlier))
     return dict(zip(later_ids, earlier_ids, strict=False))
+
+
+def _truncated_calls(reads: Reads, entries: Sequence[IndexEntry], replaces: Mapping[int, int]) -> set[int]:
+    """Return the calls that these entries replace, and whose answers were cut off."""
+    rejected = tuple(replaces[entry.task] for entry in entries if entry.task in replaces)
+    if not rejected:
+        return set()
+    stored = reads.asked(EntriesOfRows(entries[0].batch, entries[0].handler, rejected)).entries
+    return {entry.task for entry in stored if entry.completion is not None and entry.completion.truncated}
 
 
 def _repeated_elsewhere(reads: Reads, origins: Origins, entries: Sequence[IndexEntry]) -> set[str]:
