@@ -51,3 +51,8 @@ def test_a_change_is_found_in_its_part(change, part):
 def test_names_that_differ_only_in_what_a_label_drops_keep_different_labels():
     names = ["a-b", "a b", "a/b", "x" * 50, "x" * 51, "\ud800"]
     assert len(set(map(label_of, names))) == len(names)
+
+
+def test_a_long_name_is_shortened_to_fit_in_the_name_of_a_step():
+    assert label_of("x" * 40) == "x" * 40
+    assert len(label_of("x" * 300)) <= 40
