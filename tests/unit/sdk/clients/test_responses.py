@@ -59,3 +59,8 @@ def test_an_error_has_the_form_of_the_api_that_was_asked():
 
     assert (of_anthropic["type"], of_anthropic["error"]["message"]) == ("error", str(error))
     assert list(failure_response(sent(), error).json()) == ["error"]
+
+
+@pytest.mark.parametrize("answer", [{}, {"choices": [{"index": 0, "message": None}]}])
+def test_an_answer_without_a_message_becomes_an_empty_one(answer):
+    assert respond(sent("messages"), answer)[0].json()["content"] == []

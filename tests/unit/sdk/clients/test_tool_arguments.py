@@ -1,13 +1,14 @@
 """Which arguments of a tool are shown, and which functions can be marked."""
 
 import inspect
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
+from functools import wraps
 
 import pytest
 
 from wsaios.clients import idempotency_key, step
 from wsaios.kernel.errors import InvalidInput
-from wsaios.sdk.clients.tool_arguments import read_arguments
+from wsaios.sdk.clients.tool_arguments import captured_by, paths_in, plain_values, read_arguments
 
 
 @dataclass
@@ -88,3 +89,35 @@ def lines():
 def test_misuse_is_refused(misuse, message):
     with pytest.raises(InvalidInput, match=message):
         misuse()
+
+
+def test_plain_values_leave_out_objects_credentials_and_deep_values():
+    values = plain_values({"ids": [1, object()], "api_key": "secret", "empty": {}, "a": {"b": {"c": 1, "d": {"e": 2}}}})
+
+    assert values == {"ids": ["1"], "a": {"b": {"c": "1"}}}
+    assert list(paths_in(values | {"unread": None})) == ["ids", "a.b.c"]
+
+
+def test_captured_variables_are_found_behind_a_decorator_and_without_credentials():
+    customer = "ann"
+    api_key = "secret"
+
+    class Shop:
+        def refund(self):
+            return customer, api_key
+
+    shop = Shop()
+    decorated = wraps(shop.refund)(lambda: None)
+
+    assert captured_by(decorated) == {"self": shop, "customer": "ann"}
+
+
+@pytest.mark.parametrize(
+    "fields, is_context",
+    [(["context", "store"], True), (["context", "_state"], True), (["context", "order"], False), (["store"], False)],
+)
+def test_a_programs_own_context_has_a_context_beside_a_store_or_private_state(fields, is_context):
+    record = make_dataclass("Record", fields)(*(object() for _ in fields))
+    arguments = read(record=record)
+
+    assert list(arguments.run if is_context else arguments.objects) == ["record"]
