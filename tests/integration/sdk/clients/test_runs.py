@@ -373,3 +373,35 @@ async def test_a_call_that_a_changed_request_leaves_out_is_warned_about(schedule
 
     await run_twice(scheduler, function)
     assert "has not reached an earlier call of the tool 'balance'" in warnings()[-1]
+
+
+async def test_identical_requests_are_not_told_apart_by_what_the_model_has_answered(scheduler, service):
+    answers = [tool_calls((f"call_{amount}", "pay", {"amount": amount})) for amount in ("50", "60")]
+    service.script = lambda _: answers.pop(0)
+
+    @step
+    async def pay(amount: str, call_id: str) -> None:
+        effects.append(amount)
+
+    async def handler(context: Context):
+        with durable(context):
+            for _ in range(2):
+                (call,) = (await answer_to(user("Hi"), "pay")).tool_calls
+                await pay(**json.loads(call.function.arguments), call_id=call.id)
+
+    assert "two runs have sent identical requests" in (await failure_of(await start(scheduler, handler))).message
+    assert effects == ["50"]
+
+
+async def test_a_new_call_does_not_miss_a_stored_one_inside_a_finished_step(scheduler, no_catch_up):
+    async def first_balance():
+        return await balance("50")
+
+    async def function(context, is_second):
+        CUSTOMER.set("alice")
+        with durable(context):
+            await context.step("first", first_balance)
+            return await balance("60") if is_second else None
+
+    assert await run_twice(scheduler, function) == [None, "of alice"]
+    assert effects == ["alice", "alice"]

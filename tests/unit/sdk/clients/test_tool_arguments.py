@@ -6,7 +6,7 @@ from functools import wraps
 
 import pytest
 
-from wsaios.clients import idempotency_key, step
+from wsaios.clients import durable, idempotency_key, step
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.clients.tool_arguments import captured_by, paths_in, plain_values, read_arguments
 
@@ -84,6 +84,7 @@ def lines():
         (lambda: step(approval="yes"), "must be True or False"),
         (step(approval=True)(lambda: None), "inside `with durable"),
         (idempotency_key, "inside a tool that is marked"),
+        (lambda: durable("ticket 7").__enter__(), "must be the Context of a handler, not str"),
     ],
 )
 def test_misuse_is_refused(misuse, message):

@@ -2,6 +2,7 @@
 
 import contextvars
 import json
+import weakref
 
 import pytest
 
@@ -118,3 +119,13 @@ def test_a_choice_without_a_message_or_calls_asks_for_nothing(turns):
     run.context.run(turns.note_answer, "", "chat", json.dumps(answer).encode())
 
     assert run.causes("refund") == ["chat"]
+
+
+def test_a_closed_turn_is_freed(turns):
+    run = Run(turns)
+    run.ask("first", ("1", "refund", "{}"))
+    first_turn = weakref.ref(run.candidates("refund")[0].turn)
+    run.ask("second", body=result_of("1"))
+    run.ask("third")
+
+    assert first_turn() is None
