@@ -3,7 +3,7 @@
 import anthropic
 import pytest
 
-from tests.acceptance.model_service import Reply
+from tests.acceptance.model_service import Reply, chat, tool_calls
 from tests.integration.engines.durable.conftest import LIMIT_S
 from tests.integration.sdk.clients.helpers import failure_of, run_twice, start, user
 from tests.servers.anthropic_service import THINKING, anthropic_service, error
@@ -116,3 +116,14 @@ async def test_a_part_that_would_be_left_out_fails_the_task(scheduler, service, 
 
     assert (failure.kind, claude.requests, service.requests) == ("InvalidInput", [], [])
     assert message in failure.message
+
+
+async def test_a_replay_asks_again_for_an_answer_that_cannot_be_translated(scheduler, service, claude):
+    answers = [tool_calls(("call_1", "weather", "not an object")), chat("Lima")]
+    service.script = lambda _: answers.pop(0)
+    task = await ask_claude(scheduler, model="chat", tools=[TOOL])
+    assert "not a JSON object" in (await failure_of(task)).message
+    await scheduler.replay(task.id)
+
+    assert await task.result(LIMIT_S) == "Lima"
+    assert len(service.requests) == 2

@@ -405,3 +405,19 @@ async def test_a_new_call_does_not_miss_a_stored_one_inside_a_finished_step(sche
 
     assert await run_twice(scheduler, function) == [None, "of alice"]
     assert effects == ["alice", "alice"]
+
+
+async def test_a_new_call_does_not_miss_the_stored_call_of_another_tool(scheduler, no_catch_up):
+    @step
+    async def greet() -> None:
+        effects.append("greeted")
+
+    async def function(context, is_second):
+        CUSTOMER.set("alice")
+        with durable(context):
+            if is_second:
+                await greet()
+            return await balance("50")
+
+    assert await run_twice(scheduler, function) == ["of alice"] * 2
+    assert effects == ["alice", "greeted"]
