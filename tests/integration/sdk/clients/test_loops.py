@@ -67,3 +67,18 @@ async def test_blocks_on_the_loops_of_two_threads_are_an_error(scheduler):
         asyncio.run(first(context))
 
     assert "another thread's event loop" in (await failure_of(await start(scheduler, handler))).message
+
+
+async def test_threads_without_loops_may_each_have_a_block_open(scheduler):
+    both_open = threading.Barrier(2, timeout=LIMIT_S)
+
+    def handler(context: Context):
+        def serve(country):
+            with durable(context):
+                both_open.wait()
+                return ask_blocking(country)
+
+        with ThreadPoolExecutor(2) as pool:
+            return list(pool.map(serve, ["Peru", "Peru"]))
+
+    assert await (await start(scheduler, handler)).result(LIMIT_S) == ["Lima", "Lima"]

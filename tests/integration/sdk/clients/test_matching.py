@@ -131,7 +131,9 @@ async def test_a_second_block_for_a_conversation_is_an_error(scheduler, service)
     assert len(service.requests) == 1
 
 
-@pytest.mark.parametrize("options", [{"conversation": ""}, {"conversation": ["a"]}, {"stream": "yes"}])
+@pytest.mark.parametrize(
+    "options", [{"conversation": ""}, {"conversation": True}, {"conversation": ["a"]}, {"stream": "yes"}]
+)
 async def test_a_bad_option_fails_the_task(scheduler, options):
     async def handler(context: Context):
         with durable(context, **options):
