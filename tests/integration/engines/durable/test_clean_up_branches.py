@@ -1,6 +1,7 @@
 """The clean-ups of parallel branches and generators run, and their failures are retried or recorded."""
 
 import asyncio
+import sys
 from contextlib import aclosing, suppress
 
 import pytest
@@ -109,6 +110,8 @@ def with_deposit(body):
 
 
 BODIES = [gathered, gathered_with_exceptions, grouped, closed_generator, abandoned_generator]
+GROUP_CANCELS_AGAIN = sys.version_info >= (3, 13)
+"""A cancelled `TaskGroup` that raises its tasks' errors also cancels the next await of its own task."""
 
 
 @pytest.mark.parametrize("body", [*BODIES, gathered_and_returned, grouped_and_unwrapped])
@@ -126,11 +129,19 @@ async def test_without_a_retry_the_failure_is_recorded_and_the_outer_clean_up_st
     assert ((await record_of(task)).kind, trip.held) == ("failed", {"hotel"})
 
 
-@pytest.mark.parametrize("body", [grouped, closed_generator])
+@pytest.mark.parametrize("body", [closed_generator] if GROUP_CANCELS_AGAIN else [grouped, closed_generator])
 async def test_a_failed_step_is_not_retried_once_an_outer_one_has_run(scheduler, body):
     trip = Trip()
     task = await trip.cancel(scheduler, with_deposit(body))
     assert ((await record_of(task)).kind, trip.held) == ("failed", {"hotel"})
+
+
+@pytest.mark.skipif(not GROUP_CANCELS_AGAIN, reason="the outer step isn't interrupted")
+async def test_an_outer_step_that_the_group_interrupts_is_retried_with_the_failed_one(scheduler):
+    trip = Trip()
+    await trip.cancel(scheduler, with_deposit(grouped))
+    await eventually(lambda: not trip.held)
+    assert trip.has_failed
 
 
 async def test_a_failure_that_the_clean_up_itself_collects_is_not_retried(scheduler):
