@@ -48,7 +48,8 @@ async def test_rows_avoid_a_broken_worker_and_the_operator_learns_of_it(cluster,
         assert [entry.reason for entry in await pinned.history()].count(f"on worker {broken}") == 3
 
         health = await asyncio.to_thread(examine, cluster.ledger)
-        failing, waiting = (hint.what for hint in health.hints)
+        failing, waiting, failed_task = (hint.what for hint in health.hints)
+        assert failed_task.startswith("device:score has 1 task that failed")
         assert f"worker {broken} fails device:score where others succeed" in failing
         assert "zone=eu" in waiting
         assert not any("worker" in problem.what for problem in health.wrong)

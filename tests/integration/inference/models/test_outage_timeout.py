@@ -130,12 +130,13 @@ async def test_doctor_reports_a_failing_model_without_the_setting_until_it_answe
     async with scheduler:
         with pytest.raises(errors.TaskFailed):
             await (await scheduler.submit("model/chat", {"prompt": "a"}, backoff_max_s=0.01)).result(LIMIT_S)
-        [hint] = await hints(url)
+        hint, failed_task = await hints(url)
         assert hint.startswith("model/chat: its last 3 attempts failed")
+        assert failed_task.startswith("model/chat has 1 task that failed")
         assert "wrong key" in hint
         provider.script = lambda _: chat("yes")
         await (await scheduler.submit("model/chat", {"prompt": "b"})).result(LIMIT_S)
-        assert await hints(url) == []
+        assert await hints(url) == [failed_task]
 
 
 @pytest.mark.parametrize("set_on", ["scheduler", "worker", "worker of a declared model"])
