@@ -361,7 +361,8 @@ async def test_the_prune_command_works_only_while_no_scheduler_runs(owned: tuple
     assert (refused.status, refused.out, f"(pid {os.getpid()} " in refused.err) == (2, "", True)
     await scheduler.stop()
     assert (await asyncio.to_thread(folder.run, "ledger", "prune")).out == "0 rows removed\n"
-    assert await asyncio.to_thread(asked, folder, "ledger", "prune", "--older-than-days", "0") == {"rows": 1}
+    # The task, and the logged changes to the counts of failures: its handler's and its tenant's.
+    assert await asyncio.to_thread(asked, folder, "ledger", "prune", "--older-than-days", "0") == {"rows": 3}
     assert await asyncio.to_thread(asked, folder, "ledger", "check") == {"sound": True, "contradictions": []}
 
 
