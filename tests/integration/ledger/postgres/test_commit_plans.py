@@ -3,8 +3,10 @@
 from contextlib import closing
 
 import psycopg
+import pytest
 
 from tests.conformance.ledger.ledger_owner import LedgerOwner
+from tests.servers.postgres import served
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.session import Session, Statement, named
 from wsaios.ledger.postgres.ledger import PostgresLedger
@@ -43,8 +45,18 @@ async def test_a_table_that_was_vacuumed_while_empty_is_not_scanned(postgres):
         await session.close()
 
 
-async def test_a_commit_reads_few_pages_of_the_owner_table_once_a_long_transaction_has_ended(postgres):
-    url = postgres.fresh()
+@pytest.fixture
+def unshared():
+    """A server without other sessions. Any older snapshot, even autovacuum's, keeps VACUUM from removing dead rows."""
+    with served(durable=False) as server:
+        with psycopg.connect(server.url(), autocommit=True) as connection:
+            connection.execute("ALTER SYSTEM SET autovacuum = off")
+            connection.execute("SELECT pg_reload_conf()")
+        yield server
+
+
+async def test_a_commit_reads_few_pages_of_the_owner_table_once_a_long_transaction_has_ended(unshared):
+    url = unshared.fresh()
     with closing(PostgresLedger(url)) as ledger:
         epoch = LedgerOwner(ledger).epoch
     pages_read = Statement(
@@ -53,7 +65,7 @@ async def test_a_commit_reads_few_pages_of_the_owner_table_once_a_long_transacti
     session = await Session.open(address_of(url), {**named("commit", "recovery"), "pages_read": pages_read}, "owner")
     advance = {"epoch": epoch, "id_high": 0, "now_us": 0, "lease_us": 1}
     try:
-        with psycopg.connect(postgres.url()) as long:
+        with psycopg.connect(unshared.url()) as long:
             long.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
             await session.script(
                 "DO $$ BEGIN FOR step IN 1..2000 LOOP UPDATE owner SET pid = step WHERE one = 1; END LOOP; END $$"
