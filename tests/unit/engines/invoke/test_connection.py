@@ -1,5 +1,6 @@
 """A request to be suspended that is never answered."""
 
+import asyncio
 from concurrent.futures import Future
 from types import SimpleNamespace
 
@@ -16,7 +17,7 @@ def test_a_regular_function_whose_wait_ends_as_it_asks_to_be_suspended_is_not_su
     call = SimpleNamespace(cancelled=False)
     ended_wait = Future()
 
-    def ask(_attempts, request, **_):
+    def ask(_attempts, request):
         if not isinstance(request, SuspendCall):
             return ended_wait
         # A function that is cancelled meanwhile has skipped its clean-up, as in a suspension.
@@ -24,7 +25,8 @@ def test_a_regular_function_whose_wait_ends_as_it_asks_to_be_suspended_is_not_su
         ended_wait.set_result(StepRecord("pause", "sleep", "succeeded"))
         return Future()
 
-    connection = Connection(SimpleNamespace(ask=ask), [SimpleNamespace(task=1, fence=1)], call)
+    owner = SimpleNamespace(ask_async=lambda *arguments, **_: asyncio.wrap_future(ask(*arguments)))
+    connection = Connection(owner, [SimpleNamespace(task=1, fence=1)], call)
     connection.suspend_after_s = 0.0
 
     run_blocking(connection.wait(AwaitStep(1, 1, StepWait("pause", "sleep", seconds=1.0), [], {}, b"")))

@@ -11,12 +11,13 @@ from wsaios.engines.invoke.durable.errors import Origin, from_step, origins, rep
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing
 from wsaios.engines.invoke.durable.step_errors import StepErrors
 from wsaios.engines.invoke.durable.stopping.cancellation import Cancellation
+from wsaios.engines.invoke.owner import Owner
 from wsaios.kernel.durable import StepPage, StepRecord
 
 TASK = 1
 
 
-class Call:
+class Call(Owner):
     """One call of a durable function. `root` is the asyncio task of a coroutine, and None for a regular function."""
 
     def __init__(self, root, *, stored=(), begun=(), is_clean_up_task=False, **settings):

@@ -1,0 +1,106 @@
+"""A request on the scheduler's own loop behaves like one that comes from another thread."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from wsaios.engines.local import Handlers
+from wsaios.engines.local.owner import LocalOwner
+from wsaios.engines.local.tracker import Tracker
+from wsaios.kernel.errors import NotPossible
+from wsaios.scheduler.requests import HandlerOf
+
+ATTEMPTS = [SimpleNamespace(task=1, fence=1)]
+REQUEST = HandlerOf("echo")
+
+
+class Dispatcher:
+    """Answers with `reply`. After a cancellation it waits for `may_end`, and then does `afterwards`."""
+
+    def __init__(self):
+        self.reply = asyncio.get_running_loop().create_future()
+        self.asked = asyncio.Event()
+        self.cancelled = asyncio.Event()
+        self.may_end = asyncio.Event()
+        self.afterwards = None
+        self.task = None
+
+    async def ask(self, _attempts, _holds, _request):
+        self.task = asyncio.current_task()
+        self.asked.set()
+        try:
+            return await self.reply
+        except asyncio.CancelledError:
+            self.cancelled.set()
+            await self.may_end.wait()
+            if self.afterwards is None:
+                raise
+            return self.afterwards()
+
+
+@pytest.fixture
+async def dispatcher():
+    return Dispatcher()
+
+
+@pytest.fixture
+async def owner(dispatcher):
+    tracker = Tracker(asyncio.get_running_loop(), None, None, None, handlers=Handlers(), chosen_slots={})
+    return LocalOwner(dispatcher, None, tracker)
+
+
+async def test_an_answer_arrives_without_a_thread_safe_call(owner, dispatcher, monkeypatch):
+    monkeypatch.setattr(asyncio.get_running_loop(), "call_soon_threadsafe", None)
+    dispatcher.reply.set_result("the answer")
+    assert await owner.ask_async(ATTEMPTS, REQUEST) == "the answer"
+    monkeypatch.undo()
+
+
+async def test_an_error_reaches_the_caller(owner, dispatcher):
+    dispatcher.reply.set_exception(NotPossible("answer", "it", "over"))
+    with pytest.raises(NotPossible):
+        await owner.ask_async(ATTEMPTS, REQUEST)
+
+
+async def test_a_request_from_another_loop_is_answered_on_that_of_the_scheduler(owner, dispatcher):
+    async def ask():
+        return await owner.ask_async(ATTEMPTS, REQUEST)
+
+    dispatcher.reply.set_result("the answer")
+    assert await asyncio.to_thread(asyncio.run, ask()) == "the answer"
+    assert dispatcher.task.get_loop() is asyncio.get_running_loop()
+
+
+async def test_a_request_that_is_cancelled_at_once_is_sent_and_then_cancelled(owner, dispatcher):
+    owner.ask_async(ATTEMPTS, REQUEST).cancel()
+    await dispatcher.cancelled.wait()
+    dispatcher.may_end.set()
+    await asyncio.wait([dispatcher.task])
+    assert dispatcher.task.cancelled()
+
+
+@pytest.mark.parametrize("afterwards", [lambda: "too late", lambda: 1 / 0], ids=["answer", "error"])
+async def test_a_cancelled_caller_does_not_wait_for_the_dispatcher_and_ignores_its_outcome(
+    owner, dispatcher, afterwards
+):
+    async def ask():
+        return await owner.ask_async(ATTEMPTS, REQUEST)
+
+    dispatcher.afterwards = afterwards
+    caller = asyncio.create_task(ask())
+    await dispatcher.asked.wait()
+    caller.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await caller
+    dispatcher.may_end.set()
+    assert await dispatcher.task is None
+
+
+async def test_the_caller_does_not_hang_if_other_code_cancels_the_request(owner, dispatcher):
+    answer = owner.ask_async(ATTEMPTS, REQUEST)
+    await dispatcher.asked.wait()
+    dispatcher.may_end.set()
+    dispatcher.task.cancel()
+    await asyncio.wait([answer])
+    assert answer.cancelled()
