@@ -32,6 +32,8 @@ class ReceivedIds:
 
         Unknown ids before that are from an earlier task. Those of another form are made up by a framework.
         """
+        if not self._ids:
+            return False
         known_forms = set()
         for answer_id in _ids_in_history(body):
             form = (answer_id.partition("_")[0], len(answer_id))

@@ -71,6 +71,8 @@ class OpenTurns:
 
     def note_request(self, body: dict[str, Any]) -> None:
         """Close the turn that a request continues. Its calls that are still open were invalid, or not marked."""
+        if not self._turns:
+            return
         result_id = next(_result_ids(body), None)
         turns = [turn for turn in self._turns if any(call.id == result_id for call in turn.calls)]
         # Some servers use the same ids in every answer.
