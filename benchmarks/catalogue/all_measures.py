@@ -85,7 +85,7 @@ def catalogue(
     measures += remote_measures(quick=quick)
     measures += failover_measures()
     measures += kafka_measures(quick=quick)
-    measures += durable_measures(quick=quick)
+    measures += durable_measures(earlier, quick=quick)
     measures += live_text_measures(earlier, quick=quick)
     measures += database_measures(earlier, quick=quick)
     measures += search_measures(headline_tests, quick=quick)

@@ -1,17 +1,14 @@
 """The measures of durable functions."""
 
+from benchmarks.catalogue.beside_dbos import beside_dbos
 from benchmarks.harness.figures import Baseline, Figure, Measure
 
 
-def durable_measures(*, quick: bool) -> list[Measure]:
-    """List the measures. The targets of their ratios are at least 1 and 5, at most 1.5, and at most 12."""
+def durable_measures(earlier: str, *, quick: bool) -> list[Measure]:
+    """List the measures. The targets of their ratios are at least 1.6 and 8, at most 1.5, and at most 12."""
     speed = (
-        Figure(
-            "one_per_s", "steps of one durable function on PostgreSQL", "/s", Baseline("DBOS", key="dbos_one_per_s")
-        ),
-        Figure("many_per_s", "steps of 1,000 functions at once", "/s", Baseline("DBOS", key="dbos_many_per_s")),
-        Figure("dbos_one_per_s", "DBOS, one workflow", "/s", detail=True),
-        Figure("dbos_many_per_s", "DBOS, 1,000 workflows at once", "/s", detail=True),
+        *beside_dbos("one_per_s", "steps of one durable function on PostgreSQL", "/s", earlier),
+        *beside_dbos("many_per_s", "steps of 1,000 functions at once", "/s", earlier),
     )
     few, many = (100, 1_000) if quick else (1_000, 100_000)
     memory = (
@@ -23,23 +20,26 @@ def durable_measures(*, quick: bool) -> list[Measure]:
         Figure("long_kib", f"ledger growth, agent of {long} turns", "KiB", Baseline(f"{short} turns", key="short_kib")),
         Figure("short_kib", f"ledger growth, agent of {short} turns", "KiB", detail=True),
     )
-    steps: dict[str, int | str] = {"steps": 50 if quick else 1_000, "functions": 20 if quick else 1_000}
+    steps: dict[str, int | str] = {
+        "earlier": earlier,
+        "steps": 50 if quick else 1_000,
+        "functions": 20 if quick else 1_000,
+    }
     return [
         Measure("durable.steps", "durable_steps", speed, steps),
         Measure("durable.memory", "durable_memory", memory, {"few": few, "many": many}, repeats_itself=True),
         Measure("durable.ledger", "agent_ledger", ledger, {"short": short, "long": long}, repeats_itself=True),
-        *_client_measures(quick=quick),
+        *_client_measures(earlier, quick=quick),
     ]
 
 
-def _client_measures(*, quick: bool) -> list[Measure]:
-    """List the measures of `wsaios.clients`. The targets of the ratios to DBOS are at most 1.0 and 0.6."""
+def _client_measures(earlier: str, *, quick: bool) -> list[Measure]:
+    """List the measures of `wsaios.clients`. The targets of the ratios to DBOS are at most 1.1 and 0.55."""
     cpu = (
-        Figure("cpu_1_ms", "CPU per request, one conversation", "ms", Baseline("DBOS", key="dbos_cpu_1_ms")),
-        Figure("cpu_20_ms", "CPU per request, 20 conversations", "ms", Baseline("DBOS", key="dbos_cpu_20_ms")),
-        Figure("dbos_cpu_1_ms", "DBOS, one conversation", "ms", detail=True),
-        Figure("dbos_cpu_20_ms", "DBOS, 20 conversations", "ms", detail=True),
+        *beside_dbos("cpu_1_ms", "CPU per request, one conversation", "ms", earlier),
+        *beside_dbos("cpu_20_ms", "CPU per request, 20 conversations", "ms", earlier),
     )
+    size: dict[str, int | str] = {"earlier": earlier, "turns": 5 if quick else 25, "conversations": 20 if quick else 40}
     turns = 25 if quick else 250
     long = (
         Figure("ledger_kib", f"ledger growth, conversation of {turns} turns", "KiB"),
@@ -47,6 +47,6 @@ def _client_measures(*, quick: bool) -> list[Measure]:
         Figure("first_s", "its first run", "s", detail=True),
     )
     return [
-        Measure("clients.cpu", "client_cpu", cpu, {"turns": 5 if quick else 25, "conversations": 20 if quick else 40}),
+        Measure("clients.cpu", "client_cpu", cpu, size),
         Measure("clients.long", "long_conversation", long, {"turns": turns}),
     ]

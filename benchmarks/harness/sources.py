@@ -2,10 +2,12 @@
 
 import os
 import sys
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from benchmarks.harness.figures import Values
 from benchmarks.harness.machine import ROOT
-from benchmarks.harness.processes import BenchmarkFailed
+from benchmarks.harness.processes import BenchmarkFailed, Job
 from tests.compatibility.releases import unpack
 
 
@@ -27,3 +29,11 @@ def launcher_of(version: str, folder: Path) -> tuple[str, ...]:
             )
     # Without cached bytecode, compiling would be most of a short command's CPU time.
     return "env", "PYTHONDONTWRITEBYTECODE=", f"PYTHONPATH={source}{os.pathsep}{ROOT}", sys.executable, "-m"
+
+
+def with_earlier(job: Job, measure: Callable[[Sequence[str]], Values]) -> Values:
+    """Call `measure` with the launcher of this checkout, and of the job's `earlier`, whose keys get that prefix."""
+    folder = Path(job.folder)
+    own = measure(launcher_of(".", folder))
+    earlier = measure(launcher_of(job.string("earlier"), folder))
+    return own | {f"earlier_{key}": values for key, values in earlier.items()}

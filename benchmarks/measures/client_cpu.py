@@ -1,7 +1,6 @@
 """Measure the CPU time of a request from the `openai` client, in a durable function and in a DBOS step."""
 
 import os
-import sys
 from collections.abc import Sequence
 from typing import Final
 
@@ -12,8 +11,9 @@ from benchmarks.harness.figures import MS, Values
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
+from benchmarks.harness.sources import with_earlier
 
-OWN_PROGRAM: Final = (sys.executable, "-m", "benchmarks.workloads.conversations")
+MODULE: Final = "benchmarks.workloads.conversations"
 _DBOS_PROGRAM: Final = (str(PEERS / "bin" / "python"), "-m", "benchmarks.peers.dbos_clients")
 _AT_ONCE: Final = (1, 20)
 
@@ -23,7 +23,11 @@ def measure(job: Job) -> Values:
     install_peers()
     with chat_server(0) as model_url, Servers() as servers:
         mock_pids = tree(os.getpid())[1:]
-        own = _cpu_per_request(job, (*OWN_PROGRAM, servers.postgres().url, model_url), mock_pids)
+
+        def measure_version(launcher: Sequence[str]) -> Values:
+            return _cpu_per_request(job, (*launcher, MODULE, servers.postgres().url, model_url), mock_pids)
+
+        own = with_earlier(job, measure_version)
         with servers.database("bench_clients") as store:
             dbos = _cpu_per_request(job, (*_DBOS_PROGRAM, store.url, model_url), mock_pids)
     return own | {f"dbos_{key}": values for key, values in dbos.items()}

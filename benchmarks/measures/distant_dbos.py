@@ -4,6 +4,7 @@ Each runs in its caller's process, with its own database behind the same proxy. 
 which is quicker than through a queue. Of its synchronous and asynchronous workflows, the quicker counts.
 """
 
+import sys
 from collections import defaultdict
 from collections.abc import Callable
 from statistics import median
@@ -15,7 +16,8 @@ from benchmarks.harness.figures import MS, Values
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
-from benchmarks.measures.durable_steps import DBOS_PROGRAM, OWN_PROGRAM
+from benchmarks.measures.durable_steps import DBOS_PROGRAM
+from benchmarks.workloads.database_work import MODULE
 
 _STEPS: Final = {"task": 0, "steps": 10}
 
@@ -33,7 +35,7 @@ def measure(job: Job) -> Values:
         servers.database("own") as own_store,
         servers.database("dbos") as dbos_store,
         distant_server(own_store.url) as server,
-        program(*OWN_PROGRAM, server.url_of(own_store.url)) as own,
+        program(sys.executable, "-m", MODULE, server.url_of(own_store.url)) as own,
         program(*DBOS_PROGRAM, server.url_of(dbos_store.url)) as dbos,
     ):
         # DBOS's driver prepares a statement only after its fifth use on a connection.

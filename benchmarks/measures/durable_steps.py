@@ -1,6 +1,6 @@
 """Measure the steps per second of durable functions, and of DBOS workflows on the same PostgreSQL server."""
 
-import sys
+from collections.abc import Sequence
 from typing import Final
 
 from benchmarks.comparison.runner import PEERS, install_peers
@@ -8,9 +8,9 @@ from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
-from benchmarks.workloads import database_work
+from benchmarks.harness.sources import with_earlier
+from benchmarks.workloads.database_work import MODULE
 
-OWN_PROGRAM: Final = (sys.executable, "-m", database_work.MODULE)
 DBOS_PROGRAM: Final = (str(PEERS / "bin" / "python"), "-m", "benchmarks.peers.dbos_steps")
 _WARM_UP: Final = "functions 4 10"
 _STEPS_EACH: Final = 5
@@ -20,7 +20,11 @@ def measure(job: Job) -> Values:
     """Time one function of `steps` steps, and `functions` functions of five steps at once. Both use asyncio's loop."""
     install_peers()
     with Servers() as servers:
-        own = _rates(job, *OWN_PROGRAM, servers.postgres().url, job.string("functions"))
+
+        def measure_version(launcher: Sequence[str]) -> Values:
+            return _rates(job, *launcher, MODULE, servers.postgres().url, job.string("functions"))
+
+        own = with_earlier(job, measure_version)
         with servers.database("bench_steps") as store:
             dbos = _rates(job, *DBOS_PROGRAM, store.url)
     return own | {f"dbos_{key}": rates for key, rates in dbos.items()}

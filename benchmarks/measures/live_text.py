@@ -16,6 +16,7 @@ from benchmarks.harness.figures import MS, Values, percentile
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
+from benchmarks.harness.sources import with_earlier
 from benchmarks.measures.streams import ENVIRONMENT
 from benchmarks.peers.stream_delays import TOKEN_MS
 
@@ -28,9 +29,13 @@ def measure(job: Job) -> Values:
     install_peers()
     with chat_server(TOKEN_MS) as model_url, Servers() as servers:
         mock_pids = tree(os.getpid())[1:]
-        ledger = servers.postgres().url
-        with _worker(ledger, model_url):
-            own = _read(job, (sys.executable, "-m", _APP, ledger), (1, 20, 100), mock_pids)
+
+        def measure_version(launcher: Sequence[str]) -> Values:
+            ledger = servers.postgres().url
+            with _worker(launcher, ledger, model_url):
+                return _read(job, (*launcher, _APP, ledger), (1, 20, 100), mock_pids)
+
+        own = with_earlier(job, measure_version)
         with servers.database("bench_streams") as store, program(*_DBOS, store.url) as dbos_worker:
             dbos_worker("ready")
             dbos = _read(job, (*_DBOS, store.url), (1, 20), mock_pids)
@@ -38,8 +43,8 @@ def measure(job: Job) -> Values:
 
 
 @contextmanager
-def _worker(ledger: str, model_url: str) -> Iterator[None]:
-    command = [sys.executable, "-m", "wsaios", "work", "--app", f"{_APP}:scheduler"]
+def _worker(launcher: Sequence[str], ledger: str, model_url: str) -> Iterator[None]:
+    command = [*launcher, "wsaios", "work", "--app", f"{_APP}:scheduler"]
     environment = os.environ | ENVIRONMENT | {"WSAIOS_LEDGER": ledger, "OPENAI_BASE_URL": model_url}
     with subprocess.Popen(command, env=environment, stdout=sys.stderr) as process:
         try:

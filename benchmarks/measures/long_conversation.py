@@ -1,6 +1,7 @@
 """Measure what a long conversation through the `openai` client leaves in a PostgreSQL ledger, and time its replay."""
 
 import asyncio
+import sys
 
 import asyncpg
 
@@ -9,7 +10,7 @@ from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
-from benchmarks.measures.client_cpu import OWN_PROGRAM
+from benchmarks.measures.client_cpu import MODULE
 
 
 def measure(job: Job) -> Values:
@@ -18,7 +19,7 @@ def measure(job: Job) -> Values:
         chat_server(0) as model_url,
         Servers() as servers,
         servers.database("bench_conversation") as store,
-        program(*OWN_PROGRAM, store.url, model_url) as run_case,
+        program(sys.executable, "-m", MODULE, store.url, model_url) as run_case,
     ):
         run_case("conversations 1 5")
         before_bytes = asyncio.run(_size_bytes(store.url))

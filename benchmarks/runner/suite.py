@@ -174,7 +174,7 @@ def _arguments() -> argparse.Namespace:
         "--earlier",
         default=LAST_RELEASE,
         metavar="COMMIT",
-        help="the commit, or the folder of a checkout, that the `database` measures compare with (the last release)",
+        help="the commit, or the folder of a checkout, that some measures compare with (the last release)",
     )
     parser.add_argument("--folder", help="directory for the temporary ledgers (benchmarks/results)")
     parser.add_argument("--list", action="store_true", help="list the measures and systems, then exit")
