@@ -6,10 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from wsaios.engines.local import Handlers
+from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.tracker import Tracker
-from wsaios.kernel.errors import NotPossible
-from wsaios.scheduler.requests import HandlerOf
+from wsaios.kernel.errors import NotPossible, NotRunning
+from wsaios.scheduler.requests import HandlerOf, ParkCall, ResultOf
 
 ATTEMPTS = [SimpleNamespace(task=1, fence=1)]
 REQUEST = HandlerOf("echo")
@@ -45,8 +46,12 @@ async def dispatcher():
 
 
 @pytest.fixture
-async def owner(dispatcher):
-    tracker = Tracker(asyncio.get_running_loop(), None, None, None, handlers=Handlers(), chosen_slots={})
+async def tracker():
+    return Tracker(asyncio.get_running_loop(), None, None, None, handlers=Handlers(), chosen_slots={})
+
+
+@pytest.fixture
+async def owner(dispatcher, tracker):
     return LocalOwner(dispatcher, None, tracker)
 
 
@@ -104,3 +109,27 @@ async def test_the_caller_does_not_hang_if_other_code_cancels_the_request(owner,
     dispatcher.task.cancel()
     await asyncio.wait([answer])
     assert answer.cancelled()
+
+
+async def test_a_stopped_engine_refuses_the_request(owner, tracker):
+    tracker.stop()
+    with pytest.raises(NotRunning):
+        owner.ask_async(ATTEMPTS, REQUEST)
+
+
+async def test_a_call_that_blocks_its_child_is_not_parked(owner, tracker, dispatcher):
+    tracker.running[1, 1] = SimpleNamespace(open_waits=0)
+    assert await owner.ask_async(ATTEMPTS, ParkCall(1, 1)) is False
+    assert not dispatcher.asked.is_set()
+
+
+@pytest.mark.parametrize("keeps_slot, expected", [(False, [True, False]), (True, [])])
+async def test_the_wait_of_a_call_in_a_thread_is_reported_unless_it_keeps_its_slot(
+    owner, tracker, dispatcher, monkeypatch, keeps_slot, expected
+):
+    reported = []
+    monkeypatch.setattr(BlockedCalls, "track_wait", lambda *_, waiting: reported.append(waiting))
+    tracker.running[1, 1] = SimpleNamespace(lane="a lane of threads")
+    dispatcher.reply.set_result("the result")
+    assert await owner.ask_async(ATTEMPTS, ResultOf(2), keeps_slot=keeps_slot) == "the result"
+    assert reported == expected
