@@ -2,11 +2,13 @@
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from wsaios.engines.local import Handlers
 from wsaios.engines.local.blocked_calls import BlockedCalls
+from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.errors import NotPossible, NotRunning
@@ -133,3 +135,13 @@ async def test_the_wait_of_a_call_in_a_thread_is_reported_unless_it_keeps_its_sl
     dispatcher.reply.set_result("the result")
     assert await owner.ask_async(ATTEMPTS, ResultOf(2), keeps_slot=keeps_slot) == "the result"
     assert reported == expected
+
+
+@pytest.mark.parametrize("is_running", [True, False], ids=["coroutine", "ended"])
+async def test_the_wait_of_any_other_call_is_not_reported(owner, tracker, dispatcher, monkeypatch, is_running):
+    monkeypatch.setattr(BlockedCalls, "track_wait", track_wait := Mock())
+    if is_running:
+        tracker.running[1, 1] = SimpleNamespace(lane=Mock(CoroutineLane))
+    dispatcher.reply.set_result("the result")
+    assert await asyncio.wrap_future(owner.ask(ATTEMPTS, ResultOf(2))) == "the result"
+    track_wait.assert_not_called()
