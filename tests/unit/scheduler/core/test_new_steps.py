@@ -21,9 +21,10 @@ def store(rig, ref, *names):
     rig.step(*(WriteStep(name, *ref, StepRecord(name, "step", "succeeded"), 0) for name in names))
 
 
-def asks_for(rig, ref, name, kind="sleep"):
+def asks_for(rig, ref, name, kind="call", *, is_alone=True):
     """Reach a step, and return whether the core asks the ledger about it."""
-    launched = rig.launch(WatchStep(name, *ref, StepWait(name, kind, "go", seconds=5)))
+    wait = StepWait(name, kind, "echo", seconds=5)
+    launched = rig.launch(WatchStep(name, *ref, wait, NewTask("echo", b"{}"), is_alone=is_alone))
     rig.land(launched)
     return bool(launched.effects.commit.questions)
 
@@ -51,9 +52,10 @@ def test_a_step_of_an_earlier_attempt_is_looked_up():
     assert asks_for(rig, ref, "stored 0")
 
 
-def test_a_wait_for_an_event_is_looked_up_because_its_event_may_be_stored():
+@pytest.mark.parametrize("kind, is_alone", [("wait_for", True), ("sleep", True), ("call", False)])
+def test_other_kinds_of_steps_and_a_call_beside_other_steps_are_looked_up(kind, is_alone):
     rig, ref = restarted_with_steps(0)
-    assert asks_for(rig, ref, "new", "wait_for")
+    assert asks_for(rig, ref, "new", kind, is_alone=is_alone)
 
 
 def test_any_step_is_looked_up_if_the_first_page_may_not_have_them_all():
@@ -75,3 +77,10 @@ def test_the_steps_of_one_task_say_nothing_about_another_in_the_same_call():
     store(rig, second, "stored")
     rig.step(ReadSteps("read", *first, ""))
     assert asks_for(rig, second, "stored")
+
+
+def test_a_later_page_is_not_taken_for_all_the_steps():
+    rig, ref = restarted_with_steps(PAGE + 1)
+    first_page = rig.replies["read"]
+    rig.step(ReadSteps("read", *ref, first_page.after))
+    assert asks_for(rig, ref, first_page.steps[0].name)
