@@ -11,3 +11,13 @@ def beside_dbos(key: str, label: str, unit: str, earlier: str) -> tuple[Figure, 
         Figure(f"earlier_{key}", f"{earlier}: {label}", unit, dbos),
         Figure(dbos.key, f"DBOS: {label}", unit, detail=True),
     )
+
+
+def beside_both_forms(key: str, label: str, unit: str, earlier: str) -> tuple[Figure, ...]:
+    """Return the figures of `beside_dbos`, which uses asynchronous workflows, and the ratio to synchronous ones."""
+    sync = Baseline("synchronous DBOS", key=f"sync_dbos_{key}")
+    return (
+        *beside_dbos(key, label, unit, earlier),
+        Figure(key, label, unit, sync),
+        Figure(sync.key, f"{sync.label}: {label}", unit, detail=True),
+    )

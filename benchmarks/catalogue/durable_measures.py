@@ -1,14 +1,14 @@
 """The measures of durable functions."""
 
-from benchmarks.catalogue.beside_dbos import beside_dbos
+from benchmarks.catalogue.beside_dbos import beside_both_forms
 from benchmarks.harness.figures import Baseline, Figure, Measure
 
 
 def durable_measures(earlier: str, *, quick: bool) -> list[Measure]:
     """List the measures. The targets of their ratios are at least 1.6 and 8, at most 1.5, and at most 12."""
     speed = (
-        *beside_dbos("one_per_s", "steps of one durable function on PostgreSQL", "/s", earlier),
-        *beside_dbos("many_per_s", "steps of 1,000 functions at once", "/s", earlier),
+        *beside_both_forms("one_per_s", "steps of one durable function on PostgreSQL", "/s", earlier),
+        *beside_both_forms("many_per_s", "steps of 1,000 functions at once", "/s", earlier),
     )
     few, many = (100, 1_000) if quick else (1_000, 100_000)
     memory = (
@@ -36,8 +36,8 @@ def durable_measures(earlier: str, *, quick: bool) -> list[Measure]:
 def _client_measures(earlier: str, *, quick: bool) -> list[Measure]:
     """List the measures of `wsaios.clients`. The targets of the ratios to DBOS are at most 1.1 and 0.55."""
     cpu = (
-        *beside_dbos("cpu_1_ms", "CPU per request, one conversation", "ms", earlier),
-        *beside_dbos("cpu_20_ms", "CPU per request, 20 conversations", "ms", earlier),
+        *beside_both_forms("cpu_1_ms", "CPU per request, one conversation", "ms", earlier),
+        *beside_both_forms("cpu_20_ms", "CPU per request, 20 conversations", "ms", earlier),
     )
     size: dict[str, int | str] = {"earlier": earlier, "turns": 5 if quick else 25, "conversations": 20 if quick else 40}
     turns = 25 if quick else 250

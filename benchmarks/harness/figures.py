@@ -114,6 +114,11 @@ def paired_ratio(runs: list[float], baseline: list[float]) -> float | None:
     return median(ratios) if ratios else None
 
 
+def prefixed(prefix: str, values: Values) -> Values:
+    """Return the values of another system or version, under keys that begin with its name."""
+    return {f"{prefix}_{key}": runs for key, runs in values.items()}
+
+
 def time_ms(call: Callable[[], object]) -> float:
     """Return how long one call takes."""
     begun = time.perf_counter()

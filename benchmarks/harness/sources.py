@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from benchmarks.harness.figures import Values
+from benchmarks.harness.figures import Values, prefixed
 from benchmarks.harness.machine import ROOT
 from benchmarks.harness.processes import BenchmarkFailed, Job
 from tests.compatibility.releases import unpack
@@ -36,4 +36,4 @@ def with_earlier(job: Job, measure: Callable[[Sequence[str]], Values]) -> Values
     folder = Path(job.folder)
     own = measure(launcher_of(".", folder))
     earlier = measure(launcher_of(job.string("earlier"), folder))
-    return own | {f"earlier_{key}": values for key, values in earlier.items()}
+    return own | prefixed("earlier", earlier)

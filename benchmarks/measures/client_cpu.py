@@ -7,7 +7,7 @@ from typing import Final
 from benchmarks.comparison.runner import PEERS, install_peers
 from benchmarks.harness.chat_server import chat_server
 from benchmarks.harness.cpu_time import descendants_cpu_s, tree, tree_cpu_s
-from benchmarks.harness.figures import MS, Values
+from benchmarks.harness.figures import MS, Values, prefixed
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
@@ -30,21 +30,23 @@ def measure(job: Job) -> Values:
         own = with_earlier(job, measure_version)
         with servers.database("bench_clients") as store:
             dbos = _cpu_per_request(job, (*_DBOS_PROGRAM, store.url, model_url), mock_pids)
-    return own | {f"dbos_{key}": values for key, values in dbos.items()}
+        with servers.database("bench_sync_clients") as store:
+            sync = _cpu_per_request(job, (*_DBOS_PROGRAM, store.url, model_url), mock_pids, "sync_conversations")
+    return own | prefixed("dbos", dbos) | prefixed("sync_dbos", sync)
 
 
-def _cpu_per_request(job: Job, command: Sequence[str], mock_pids: Sequence[int]) -> Values:
+def _cpu_per_request(job: Job, command: Sequence[str], mock_pids: Sequence[int], case: str = "conversations") -> Values:
     def cpu_s() -> float:
         return descendants_cpu_s() - tree_cpu_s(*mock_pids)
 
     turns = job.number("turns")
     values: Values = {}
     with program(*command) as run_case:
-        run_case(f"conversations {max(_AT_ONCE)} 5")
+        run_case(f"{case} {max(_AT_ONCE)} 5")
         for count in _AT_ONCE:
             rounds = job.number("conversations") // count
             before_s = cpu_s()
             for _ in range(rounds):
-                run_case(f"conversations {count} {turns}")
+                run_case(f"{case} {count} {turns}")
             values[f"cpu_{count}_ms"] = [(cpu_s() - before_s) * MS / (rounds * count * turns)]
     return values

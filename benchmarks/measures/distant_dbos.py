@@ -47,6 +47,6 @@ def measure(job: Job) -> Values:
             for kind, steps in _STEPS.items():
                 values[f"{kind}_ms"].append(median_ms(own, f"functions 1 {steps}"))
                 async_ms = median_ms(dbos, f"functions 1 {steps}")
-                sync_ms = median_ms(dbos, f"sync_function {steps}")
+                sync_ms = median_ms(dbos, f"sync_functions 1 {steps}")
                 values[f"dbos_{kind}_ms"].append(min(async_ms, sync_ms))
     return values

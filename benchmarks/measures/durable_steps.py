@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from benchmarks.comparison.runner import PEERS, install_peers
-from benchmarks.harness.figures import Values
+from benchmarks.harness.figures import Values, prefixed
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
@@ -12,12 +12,12 @@ from benchmarks.harness.sources import with_earlier
 from benchmarks.workloads.database_work import MODULE
 
 DBOS_PROGRAM: Final = (str(PEERS / "bin" / "python"), "-m", "benchmarks.peers.dbos_steps")
-_WARM_UP: Final = "functions 4 10"
+_WARM_UP: Final = "4 10"
 _STEPS_EACH: Final = 5
 
 
 def measure(job: Job) -> Values:
-    """Time one function of `steps` steps, and `functions` functions of five steps at once. Both use asyncio's loop."""
+    """Time one function of `steps` steps, and `functions` functions of five steps at once."""
     install_peers()
     with Servers() as servers:
 
@@ -27,14 +27,16 @@ def measure(job: Job) -> Values:
         own = with_earlier(job, measure_version)
         with servers.database("bench_steps") as store:
             dbos = _rates(job, *DBOS_PROGRAM, store.url)
-    return own | {f"dbos_{key}": rates for key, rates in dbos.items()}
+        with servers.database("bench_sync_steps") as store:
+            sync = _rates(job, *DBOS_PROGRAM, store.url, case="sync_functions")
+    return own | prefixed("dbos", dbos) | prefixed("sync_dbos", sync)
 
 
-def _rates(job: Job, *command: str) -> Values:
+def _rates(job: Job, *command: str, case: str = "functions") -> Values:
     steps = job.number("steps")
     functions = job.number("functions")
     with program(*command) as run_case:
-        run_case(_WARM_UP)
-        one_s = run_case(f"functions 1 {steps}")
-        many_s = run_case(f"functions {functions} {_STEPS_EACH}")
+        run_case(f"{case} {_WARM_UP}")
+        one_s = run_case(f"{case} 1 {steps}")
+        many_s = run_case(f"{case} {functions} {_STEPS_EACH}")
     return {"one_per_s": [steps / one_s], "many_per_s": [functions * _STEPS_EACH / many_s]}

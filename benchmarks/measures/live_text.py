@@ -12,7 +12,7 @@ from typing import Final
 from benchmarks.comparison.runner import PEERS, install_peers
 from benchmarks.harness.chat_server import chat_server
 from benchmarks.harness.cpu_time import descendants_cpu_s, tree, tree_cpu_s
-from benchmarks.harness.figures import MS, Values, percentile
+from benchmarks.harness.figures import MS, Values, percentile, prefixed
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
@@ -39,7 +39,7 @@ def measure(job: Job) -> Values:
         with servers.database("bench_streams") as store, program(*_DBOS, store.url) as dbos_worker:
             dbos_worker("ready")
             dbos = _read(job, (*_DBOS, store.url), (1, 20), mock_pids)
-    return own | {f"dbos_{key}": values for key, values in dbos.items()}
+    return own | prefixed("dbos", dbos)
 
 
 @contextmanager

@@ -5,10 +5,15 @@ Usage: URL.
 
 import asyncio
 import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 from dbos import DBOS
 
 from benchmarks.peers.protocol import time_cases
+
+# DBOS has 20 connections by default.
+_threads = ThreadPoolExecutor(20)
 
 
 @DBOS.step()
@@ -41,9 +46,15 @@ async def functions(workflows: int, steps: int) -> None:
         raise AssertionError("a workflow returned a wrong result")
 
 
-def sync_function(steps: int) -> None:
-    """Run one synchronous workflow."""
-    if sync_count(steps) != steps:
+def sync_functions(workflows: int, steps: int) -> None:
+    """Run synchronous workflows."""
+    run_in_threads(sync_count, workflows, steps)
+
+
+def run_in_threads(workflow: Callable[[int], int], count: int, number: int) -> None:
+    """Call a workflow `count` times with a number that it must return. A single call stays in this thread."""
+    apply = map if count == 1 else _threads.map
+    if list(apply(workflow, [number] * count)) != [number] * count:
         raise AssertionError("a workflow returned a wrong result")
 
 
@@ -58,7 +69,7 @@ def launch(url: str) -> None:
 
 async def _main(url: str) -> None:
     launch(url)
-    await time_cases(functions, sync_function)
+    await time_cases(functions, sync_functions)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator
 
 from dbos import DBOS, DBOSClient
+from sqlalchemy import create_engine
 
 from benchmarks.peers.protocol import time_cases
 from benchmarks.peers.stream_delays import TOKEN_MS, record_delays
@@ -45,7 +46,8 @@ def _work(url: str) -> None:
 
 
 def _read(url: str, path: str) -> None:
-    client = DBOSClient(system_database_url=url)
+    # The client's own engine would ping its connections, and have only five of them.
+    client = DBOSClient(system_database_engine=create_engine(url, pool_size=20), use_listen_notify=True)
 
     async def read(tokens: int) -> AsyncIterator[str]:
         handle = await client.enqueue_async({"queue_name": "replies", "workflow_name": "reply"}, tokens)
