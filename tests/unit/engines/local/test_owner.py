@@ -11,8 +11,9 @@ from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.owner import LocalOwner
 from wsaios.engines.local.tracker import Tracker
+from wsaios.kernel.durable import StepWait
 from wsaios.kernel.errors import NotPossible, NotRunning
-from wsaios.scheduler.requests import HandlerOf, ParkCall, ResultOf
+from wsaios.scheduler.requests import AwaitStep, HandlerOf, ParkCall, ResultOf
 
 ATTEMPTS = [SimpleNamespace(task=1, fence=1)]
 REQUEST = HandlerOf("echo")
@@ -28,8 +29,10 @@ class Dispatcher:
         self.may_end = asyncio.Event()
         self.afterwards = None
         self.task = None
+        self.request = None
 
-    async def ask(self, _attempts, _holds, _request):
+    async def ask(self, _attempts, _holds, request):
+        self.request = request
         self.task = asyncio.current_task()
         self.asked.set()
         try:
@@ -145,3 +148,10 @@ async def test_the_wait_of_any_other_call_is_not_reported(owner, tracker, dispat
     dispatcher.reply.set_result("the result")
     assert await asyncio.wrap_future(owner.ask(ATTEMPTS, ResultOf(2))) == "the result"
     track_wait.assert_not_called()
+
+
+@pytest.mark.parametrize("is_alone, expected", [(None, False), ("ask".__eq__, True), ("other".__eq__, False)])
+async def test_a_step_is_alone_only_if_its_function_says_so(owner, dispatcher, is_alone, expected):
+    dispatcher.reply.set_result(None)
+    await owner.ask_async(ATTEMPTS, AwaitStep(1, 1, StepWait("ask", "call"), [], {}), is_alone=is_alone)
+    assert dispatcher.request.is_alone is expected
