@@ -18,6 +18,6 @@ def beside_both_forms(key: str, label: str, unit: str, earlier: str) -> tuple[Fi
     sync = Baseline("synchronous DBOS", key=f"sync_dbos_{key}")
     return (
         *beside_dbos(key, label, unit, earlier),
-        Figure(key, label, unit, sync),
+        Figure(key, f"{label}, beside {sync.label}", unit, sync),
         Figure(sync.key, f"{sync.label}: {label}", unit, detail=True),
     )

@@ -27,7 +27,7 @@ def test_raw_values_are_not_decoded():
 
 @pytest.mark.parametrize("raw_values", [False, True])
 @pytest.mark.parametrize(
-    "data", [b"[]", b'{"a":NaN}', b'{"a":[1,}', b'{"a":' + b"[" * 100_000 + b"]" * 100_000 + b"}"], ids=range(4)
+    "data", [b"[]", b'{"a":NaN}', b'{"a":[1,}', b'{"a":' + b"[" * 5_000_000 + b"]" * 5_000_000 + b"}"], ids=range(4)
 )
 def test_what_is_not_a_json_object_is_refused(data, raw_values):
     with pytest.raises(InvalidInput, match="must be a JSON object"):
