@@ -155,6 +155,10 @@ def stop(command, number=signal.SIGKILL):
     command.end(-number, 128 + number)
 
 
+def wait_until_leading(terminal, command):
+    until(lambda: (owner := live_owner(terminal.url)) and owner.pid == command.process.pid)
+
+
 def approve(terminal):
     with terminal.client() as client:
         client.signal("approval")
@@ -193,6 +197,8 @@ def test_a_function_with_a_new_argument_takes_turns(terminal, leader):
 def test_a_step_outlasts_its_leader_and_runs_once(terminal, leader, step, number):
     second = start_holding(terminal, step, QUOTE | AFTER_HOLD)
     stop(leader, number)
+    # If the third command took the ledger, it would stay until the held step had ended.
+    wait_until_leading(terminal, second)
     Path("price").write_text("30")
     assert result_of(terminal.start(*define("third", QUOTE))) == {"quote": "30"}
     release()
@@ -514,7 +520,7 @@ def take_over_with_another_key(terminal, leader, joined):
     stop(leader)
     terminal.environment["OPENAI_API_KEY"] = "other"
     third = terminal.start(*define("third", QUOTE | APPROVAL))
-    until(lambda: (owner := live_owner(terminal.url)) and owner.pid == third.process.pid)
+    wait_until_leading(terminal, third)
     joined.send(signal.SIGCONT)
     joined.wait_for("because it differs")
 
