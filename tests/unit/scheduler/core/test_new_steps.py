@@ -2,10 +2,13 @@
 
 import pytest
 
+from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, clean_ups
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.durable import StepRecord, StepWait
-from wsaios.kernel.ports.durable_events import ReadSteps, WatchStep, WriteStep
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WatchStep, WriteStep
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Reported
+from wsaios.kernel.task import Failure, NewTask
 
 PAGE = 200
 
@@ -84,3 +87,37 @@ def test_a_later_page_is_not_taken_for_all_the_steps():
     first_page = rig.replies["read"]
     rig.step(ReadSteps("read", *ref, first_page.after))
     assert asks_for(rig, ref, first_page.steps[0].name)
+
+
+def test_an_attempt_that_ends_while_its_steps_are_read_is_told_so():
+    rig, task, fence = after_a_step()
+    rig.land(
+        rig.launch(
+            ReadSteps("read", task, fence, ""), Reported(None, [Ended(task, fence, Verdict.SUCCEEDED, result=b"1")])
+        )
+    )
+    rig.land(rig.launch())
+    assert rig.replies["read"] is None
+
+
+def test_the_steps_of_a_cancelled_task_say_nothing_about_those_of_its_clean_up():
+    rig, task, fence = after_a_step()
+    act(rig, task, "cancel")
+    rig.step(Suspend(None, task, fence, ["paid"]))
+    rig.step(Reported(None, [Ended(task, fence, Verdict.CANCELLED, failed_steps=("\x1eclean-up left",))]))
+    (clean_up,) = clean_ups(rig)
+    ref = clean_up.task, clean_up.fence
+    rig.step(ReadSteps("read", *ref, ""))
+    assert asks_for(rig, ref, "new")
+
+
+def test_a_step_can_end_while_its_function_is_not_running():
+    rig, ref = restarted_with_steps(0)
+    asks_for(rig, ref, "new")
+    _, child = running(rig)
+    rig.step(Reported(None, [Ended(*ref, Verdict.FAILED, failure=Failure("OSError", "the disk is full"))]))
+    rig.step(Reported(None, [Ended(*child, Verdict.SUCCEEDED, result=b"7")]))
+    rig.works.clear()
+    (ref,) = running(rig)
+    rig.step(ReadSteps("read", *ref, ""))
+    assert [step.result for step in rig.replies["read"].steps] == [b"7"]
