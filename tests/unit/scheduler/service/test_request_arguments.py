@@ -21,7 +21,13 @@ def test_raw_values_give_the_same_payload(arguments):
     assert builder.encode(arguments_of(data, raw_values=True), None) == builder.encode(arguments_of(data), None)
 
 
-def test_raw_values_are_not_decoded():
+def test_raw_values_are_normalized_and_checked_like_decoded_ones():
+    assert arguments_of(b'{"body": { "a" : 1.50 }}', raw_values=True) == {"body": msgspec.Raw(b'{"a":1.5}')}
+    with pytest.raises(InvalidInput, match="out of range"):
+        arguments_of(b'{"body":1e999}', raw_values=True)
+
+
+def test_raw_values_are_returned_as_json():
     assert arguments_of(b'{"body":{"a":null}}', raw_values=True) == {"body": msgspec.Raw(b'{"a":null}')}
 
 
