@@ -23,7 +23,7 @@ _MAX_MISSING_SHARE = 0.01
 _SENTENCE_END = re.compile(r"(?<=[.!?])\s")
 _MIN_LINE_WORDS = 4
 _READERS = {
-    "drawing order": ReadingOptions(release="0.6.0"),
+    "drawing order": ReadingOptions(avoids_pdfium=True),
     "today": ReadingOptions(),
 }
 

@@ -5,7 +5,6 @@ import re
 import shlex
 from datetime import UTC, datetime
 from functools import partial
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -16,7 +15,7 @@ from wsaios import AsyncClient, Context, ModelOutput, Scheduler, Settings
 from wsaios.cli import task_list
 from wsaios.cli.root import app
 from wsaios.kernel.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, recent_key
-from wsaios.kernel.errors import InvalidInput, WrongVersion
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.record import RecordChange
 from wsaios.kernel.usage import Cap
@@ -26,7 +25,6 @@ from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.sdk.admin import health
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.embedded.scheduler import view_of
-from wsaios.server.rest.routes.settings import list_attention
 from wsaios.testing import FakeModel
 
 WHAT = "the quota of tenant 'small' on tokens is used up"
@@ -95,27 +93,6 @@ async def test_a_broken_trigger_is_listed_without_a_scheduler(url):
     async with AsyncClient(url) as client:
         assert await client.attention() == [item]
         assert list((await client.triggers.get("nightly")).problems) == ["broken"]
-
-
-async def test_doctor_makes_the_list_itself_if_the_scheduler_is_too_old(url, monkeypatch):
-    def refuse(client):
-        raise WrongVersion.unknown_request("attention", "0.14.0")
-
-    monkeypatch.setattr(health.Client, "attention", refuse)
-    scheduler = Scheduler(url)
-    scheduler.cron("0 2 * * *", workflow="missing", name="nightly")
-    async with scheduler:
-        await scheduler.pause("all")
-        assert await hints(url) == [item.what for item in await scheduler.attention()]
-        assert len(await hints(url)) == 2
-
-
-async def test_a_standby_says_that_an_old_leader_cannot_make_the_list():
-    async def refuse(request):
-        raise WrongVersion.unknown_request("attention", "0.14.0")
-
-    page = await list_attention(SimpleNamespace(guard=SimpleNamespace(ask=refuse)))
-    assert [item.kind for item in page.items] == ["old_scheduler"]
 
 
 async def run_command(url, command):

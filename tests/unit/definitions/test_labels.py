@@ -6,7 +6,7 @@ from typing import Literal
 
 import pytest
 
-from wsaios.config.labels_file import read_labels
+from wsaios.config.labels_file import read_labels_file
 from wsaios.definitions.json_schema import Mismatch, check_schema, parse_answer
 from wsaios.definitions.labels import check_labels
 from wsaios.inference.formats.label_logprobs import label_logprobs
@@ -112,7 +112,7 @@ def test_only_the_tokens_that_decide_the_label_keep_their_logprobs(tokens, label
 )
 def test_a_file_has_a_label_and_an_optional_description_on_each_line(tmp_path, name, text, encoding):
     (tmp_path / name).write_bytes(text.encode(encoding))
-    assert read_labels(name, tmp_path) == {"good": "Praise, or thanks: both", "16:9": ""}
+    assert read_labels_file(name, tmp_path).labels == {"good": "Praise, or thanks: both", "16:9": ""}
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_a_file_has_a_label_and_an_optional_description_on_each_line(tmp_path, n
 def test_a_file_that_could_be_misread_is_refused(tmp_path, text, message):
     (tmp_path / "l.txt").write_text(text)
     with pytest.raises(InputError, match=message):
-        read_labels("l.txt", tmp_path)
+        read_labels_file("l.txt", tmp_path)
 
 
 @pytest.mark.parametrize("labels", [count(), ["same"] * 100_000, {"a": "x" * (1 << 18), "A": ""}, {*range(100_000)}])

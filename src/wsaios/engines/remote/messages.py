@@ -34,14 +34,14 @@ _VERSION: Final = 1
 
 
 class Offer(msgspec.Struct, frozen=True):
-    """A handler that a worker has, with the JSON Schema of its arguments. Release 0.2.0 sends no `info`.
+    """A handler that a worker has, with the JSON Schema of its arguments.
 
     `settings` has a digest of each setting that decides a model's answers, unless the worker follows a scheduler's.
     """
 
     spec: HandlerSpec
     schema: dict[str, Any] = {}
-    info: HandlerInfo | None = None
+    info: HandlerInfo = HandlerInfo((), None, reports_usage=True)
     settings: dict[str, str] = {}
 
 

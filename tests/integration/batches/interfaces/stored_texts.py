@@ -8,8 +8,8 @@ import wsaios
 from tests.doubles.documents import word_file
 from wsaios.batches.plan import planner
 from wsaios.tables.documents.html.controls import Controls
+from wsaios.tables.documents.word import text as word_text
 from wsaios.tables.files import texts
-from wsaios.tables.source import Source
 
 TAB = "Lamp<p role=tabpanel hidden>40 watts</p>"
 
@@ -26,7 +26,8 @@ def as_release(version):
         if version == "0.5.0":
             patch.setattr(Controls, "can_open", lambda *_: True)
         else:
-            patch.setattr(Source, "as_before_0_7", True)
+            patch.setattr(Controls, "can_open", lambda *_: False)
+            patch.setattr(word_text, "shown_parts", lambda *_: [])
         yield
 
 

@@ -9,17 +9,17 @@ import pytest
 import wsaios
 from tests.acceptance.model_service import chat
 from tests.acceptance.two_models import with_logprobs
-from tests.doubles.readers import storing_as, swap_pdf_reader, write_pdfs
+from tests.doubles.readers import leave_out_of_meta, swap_pdf_reader, write_pdfs
 from tests.integration.batches.interfaces.folders import write
 from tests.integration.batches.interfaces.logged_handler import logged
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
+from wsaios.batches.plan import stored_texts
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.documents.document import Document
 
 RUN = ("batch", "run", "in", "--model", "chat", "--prompt", "{text}", "--out", "out.jsonl")
 FLOW = ("workflow", "run", "flow.json", "--input-file", "rows=in")
 OLD = ["old a", "old b", "old c"]
-RELEASES = pytest.mark.parametrize("release", ["today", "0.7.0", "0.6.0"])
 
 
 @pytest.fixture(autouse=True)
@@ -61,23 +61,13 @@ def test_a_finished_batch_asks_again_only_with_reread(command, provider, monkeyp
     assert provider.prompts == ["new a", "new b", "new d", *OLD]
 
 
-@RELEASES
-def test_a_file_is_known_by_its_bytes_and_not_by_its_name(provider, monkeypatch, release):
-    with storing_as(release):
-        ask()
-    swap_pdf_reader(monkeypatch, "new", as_released="old" if release == "0.6.0" else None)
+def test_a_file_is_known_by_its_bytes_and_not_by_its_name(provider, monkeypatch):
+    ask()
+    swap_pdf_reader(monkeypatch, "new")
     write_pdfs(a="edited")
     Path("in/c.pdf").rename("in/d.pdf")
     assert texts_of(ask()) == ["new edited", "old b", "old c"]
     assert provider.prompts == ["new edited", *OLD]
-
-
-def test_the_digest_of_a_folder_shows_that_files_were_only_added(monkeypatch):
-    with storing_as("0.6.0"):
-        ask()
-    swap_pdf_reader(monkeypatch, "new")
-    write_pdfs("ab")
-    assert texts_of(ask()) == ["old a", "new ab", "old b", "old c"]
 
 
 def test_the_newest_answered_text_is_kept_also_after_its_first_batch_is_deleted(command, monkeypatch):
@@ -100,12 +90,16 @@ def test_a_new_request_gets_todays_text(monkeypatch, change):
     assert texts_of(ask(**change)) == ["new a", "new b", "new c"]
 
 
-@RELEASES
-def test_a_capped_batch_continues_with_its_texts_its_attachments_and_its_cap(provider, monkeypatch, release):
+@pytest.mark.parametrize("unstored", [(), ("earlier_texts",), ("earlier_texts", "readers")])
+def test_a_capped_batch_continues_with_its_texts_its_attachments_and_its_cap(provider, monkeypatch, unstored):
     provider.script = lambda _: chat("fine")
     swap_pdf_reader(monkeypatch, "old", a=Document("???", unread="garbled page 1", is_scan=True))
-    with storing_as(release), pytest.raises(wsaios.BatchStopped):
-        ask(max_cost=0.01, attach_scans=True)
+    with monkeypatch.context() as patch:
+        for key in unstored:  # the batch has its texts only in its rows
+            leave_out_of_meta(patch, key)
+            patch.setattr(stored_texts, "key_in_work", lambda *_: "unused")
+        with pytest.raises(wsaios.BatchStopped):
+            ask(max_cost=0.01, attach_scans=True)
     swap_pdf_reader(monkeypatch, "new")
     with pytest.raises(wsaios.BatchStopped):
         ask(max_cost=0.02, attach_scans=True)
@@ -114,14 +108,12 @@ def test_a_capped_batch_continues_with_its_texts_its_attachments_and_its_cap(pro
     assert len(provider.requests) == 3
 
 
-@RELEASES
 @pytest.mark.parametrize("attach_scans", [False, True])
-def test_a_kept_text_has_its_mark_or_its_attachment(provider, monkeypatch, release, attach_scans):
+def test_a_kept_text_has_its_mark_or_its_attachment(provider, monkeypatch, attach_scans):
     provider.script = lambda _: chat("fine")
     garbled = Document("???", unread="garbled page 1", is_scan=True)
     swap_pdf_reader(monkeypatch, "old", a=garbled)
-    with storing_as(release):
-        before = ask(attach_scans=attach_scans)
+    before = ask(attach_scans=attach_scans)
     assert before[0].get("prompt_warning") == (None if attach_scans else "partial")
     swap_pdf_reader(monkeypatch, "new", b=Document("!!!", unread="garbled page 1", is_scan=True), c=Document())
     write_pdfs("d")
@@ -138,14 +130,12 @@ def test_a_file_that_could_not_be_read_gets_todays_text(provider, monkeypatch):
     assert len(provider.requests) == 3
 
 
-@RELEASES
-def test_a_function_keeps_the_texts_that_it_was_given(monkeypatch, release):
+def test_a_function_keeps_the_texts_that_it_was_given(monkeypatch):
     def results(**options):
         return [row["result"] for row in wsaios.map("in", handler=logged, quiet=True, **options)]
 
-    with storing_as(release):
-        results()
-    swap_pdf_reader(monkeypatch, "new", as_released="old")
+    results()
+    swap_pdf_reader(monkeypatch, "new")
     write_pdfs(c="edited")
     assert results() == results() == ["old a", "old b", "new edited"]
     assert len(Path("calls.log").read_text().splitlines()) == 6
@@ -174,18 +164,16 @@ def test_a_batch_with_a_cheap_model_keeps_its_texts_beside_a_new_file(provider, 
     assert texts_of(ask(**options)) == [*OLD, "new d"]
 
 
-def interrupt_workflow(command, release):
+def interrupt_workflow(command):
     first = {"id": "first", "handler": f"{logged.__module__}:logged", "args": {"text": "started"}}
     step = {"id": "ask", "depends_on": ["first"], "model": "chat", "foreach": "input.rows", "prompt": "{text}"}
     write({"flow.json": json.dumps({"name": "flow", "input": {"rows": {"type": "array"}}, "steps": [first, step]})})
-    with storing_as(release):
-        command(*FLOW, "--max-cost", "0.01", status=75)
+    command(*FLOW, "--max-cost", "0.01", status=75)
 
 
-@pytest.mark.parametrize("release", ["today", "0.7.0"])
-def test_an_interrupted_workflow_continues_with_its_texts(command, provider, monkeypatch, release):
-    interrupt_workflow(command, release)
-    swap_pdf_reader(monkeypatch, "new", as_released=None if release == "today" else "old")
+def test_an_interrupted_workflow_continues_with_its_texts(command, provider, monkeypatch):
+    interrupt_workflow(command)
+    swap_pdf_reader(monkeypatch, "new")
     assert "keeps its earlier texts for 3 documents" in command(*FLOW, "--max-cost", "1")
     assert provider.prompts == OLD
     assert Path("calls.log").read_text() == "started\n"
@@ -193,14 +181,14 @@ def test_an_interrupted_workflow_continues_with_its_texts(command, provider, mon
 
 def test_an_interrupted_workflow_continues_without_a_file_that_it_could_not_read(command, provider, monkeypatch):
     swap_pdf_reader(monkeypatch, "old", a=Document())
-    interrupt_workflow(command, "today")
+    interrupt_workflow(command)
     swap_pdf_reader(monkeypatch, "new")
     command(*FLOW, "--max-cost", "1", status=1)
     assert provider.prompts == OLD[1:]
 
 
 def test_a_corrected_workflow_keeps_only_the_texts_that_have_an_answer(command, provider, monkeypatch):
-    interrupt_workflow(command, "today")
+    interrupt_workflow(command)
     swap_pdf_reader(monkeypatch, "new")
     write_pdfs("d")
     command(*FLOW)
@@ -208,7 +196,7 @@ def test_a_corrected_workflow_keeps_only_the_texts_that_have_an_answer(command, 
 
 
 def test_reread_replaces_an_interrupted_workflow_and_reuses_its_other_answers(command, provider, monkeypatch):
-    interrupt_workflow(command, "today")
+    interrupt_workflow(command)
     swap_pdf_reader(monkeypatch, "new", a=Document("old a"))
     command(*FLOW, "--reread")
     assert provider.prompts == ["new b", "new c", "old a"]
@@ -230,13 +218,11 @@ def define(name, step, inputs=None):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["today", "0.7.0"])
 @pytest.mark.regression
-def test_a_workflow_keeps_its_texts_after_many_runs_on_other_files(command, provider, monkeypatch, release):
+def test_a_workflow_keeps_its_texts_after_many_runs_on_other_files(command, provider, monkeypatch):
     define("flow", {"model": "chat", "foreach": "input.rows", "prompt": "{text}"})
-    with storing_as(release):
-        command(*FLOW)
-    swap_pdf_reader(monkeypatch, "new", as_released=None if release == "today" else "old")
+    command(*FLOW)
+    swap_pdf_reader(monkeypatch, "new")
     for _ in range(16):
         command("workflow", "run", "flow.json", "--input-file", "rows=in/a.pdf")
     assert "keeps its earlier texts for 3 documents" in command(*FLOW)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import wsaios
-from tests.doubles.readers import storing_as, swap_pdf_reader, write_pdfs
+from tests.doubles.readers import swap_pdf_reader, write_pdfs
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
 
 OLD = ["Read old a", "Read old b"]
@@ -16,7 +16,6 @@ NEW = ["Read new a", "Read new b"]
 TEMPLATE = {"prompt": "Read {text}"}
 EXPRESSION = {"prompt": "Read ${item.text}"}
 ARGUMENTS = {"args": {"prompt": "Read ${item.text}"}}
-RELEASES = pytest.mark.parametrize("release", ["today", "0.7.0"])
 
 
 @pytest.fixture(autouse=True)
@@ -27,8 +26,8 @@ def folder(provider, tmp_path, monkeypatch):
     swap_pdf_reader(monkeypatch, "old")
 
 
-def upgrade(monkeypatch, release="today"):
-    swap_pdf_reader(monkeypatch, "new", as_released=None if release == "today" else "old")
+def upgrade(monkeypatch):
+    swap_pdf_reader(monkeypatch, "new")
 
 
 def batch(**options):
@@ -47,33 +46,27 @@ def workflow(name, question=TEMPLATE, input_name="rows"):
     return "workflow", "run", file, "--input-file", f"{input_name}=in"
 
 
-@RELEASES
 @pytest.mark.parametrize("question", [TEMPLATE, EXPRESSION, ARGUMENTS])
-def test_a_workflow_keeps_the_texts_that_a_batch_has_paid_for(command, provider, monkeypatch, release, question):
-    with storing_as(release):
-        batch()
-    upgrade(monkeypatch, release)
+def test_a_workflow_keeps_the_texts_that_a_batch_has_paid_for(command, provider, monkeypatch, question):
+    batch()
+    upgrade(monkeypatch)
     write_pdfs("c")
     assert "keeps its earlier texts for 2 documents" in command(*workflow("flow", question))
     assert provider.prompts == ["Read new c", *OLD]
 
 
-@RELEASES
 @pytest.mark.parametrize("question", [TEMPLATE, EXPRESSION, ARGUMENTS])
-def test_a_batch_keeps_the_texts_that_a_workflow_has_paid_for(command, provider, monkeypatch, release, question):
-    with storing_as(release):
-        command(*workflow("flow", question))
-    upgrade(monkeypatch, release)
+def test_a_batch_keeps_the_texts_that_a_workflow_has_paid_for(command, provider, monkeypatch, question):
+    command(*workflow("flow", question))
+    upgrade(monkeypatch)
     write_pdfs("c")
     assert batch() == ["old a", "old b", "new c"]
     assert provider.prompts == ["Read new c", *OLD]
 
 
-@RELEASES
-def test_a_workflow_keeps_its_texts_under_new_names(command, provider, monkeypatch, release):
-    with storing_as(release):
-        command(*workflow("before"))
-    upgrade(monkeypatch, release)
+def test_a_workflow_keeps_its_texts_under_new_names(command, provider, monkeypatch):
+    command(*workflow("before"))
+    upgrade(monkeypatch)
     command(*workflow("after", input_name="letters"))
     assert provider.prompts == OLD
     command(*workflow("after", input_name="letters"), "--reread")
@@ -154,11 +147,9 @@ def workflow_with_child(command, name="flow"):
     return "workflow", "run", define(name, [each], rows={"type": "array"}), "--input-file", "rows=in"
 
 
-@RELEASES
-def test_a_batch_keeps_the_texts_that_child_workflows_have_paid_for(command, provider, monkeypatch, release):
-    with storing_as(release):
-        command(*workflow_with_child(command))
-    upgrade(monkeypatch, release)
+def test_a_batch_keeps_the_texts_that_child_workflows_have_paid_for(command, provider, monkeypatch):
+    command(*workflow_with_child(command))
+    upgrade(monkeypatch)
     assert batch() == ["old a", "old b"]
     assert provider.prompts == OLD
 

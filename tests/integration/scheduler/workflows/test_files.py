@@ -12,11 +12,10 @@ from typer.testing import CliRunner
 
 from tests.acceptance.model_service import KEY, chat, model_service
 from tests.forking import forked
-from tests.integration.batches.interfaces.stored_texts import TAB, letter
+from tests.integration.batches.interfaces.stored_texts import TAB, as_release, letter
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.cli.workflow.files import limits
-from wsaios.tables.source import Source
 from wsaios.tables.table import Table
 
 ASK = {"id": "ask", "model": "chat", "foreach": "input.tickets", "prompt": "on {text}"}
@@ -230,11 +229,10 @@ async def test_20_000_rows_of_300_characters_reach_a_running_scheduler_and_come_
 
 
 @pytest.mark.parametrize("is_edited", [False, True])
-def test_an_unfinished_run_keeps_its_texts_if_only_the_reader_has_changed(service, monkeypatch, is_edited):
+def test_an_unfinished_run_keeps_its_texts_if_only_the_reader_has_changed(service, is_edited):
     Path("page.html").write_text("Lamp<p role=tabpanel hidden>40 watts")
     words = ("flow.json", "--input-file", "tickets=page.html")
-    with monkeypatch.context() as patch:
-        patch.setattr(Source, "as_before_0_7", True)
+    with as_release("0.6.0"):
         run(*words, "--detach")
     if is_edited:
         Path("page.html").write_text("Desk<p role=tabpanel hidden>oak")
@@ -244,15 +242,14 @@ def test_an_unfinished_run_keeps_its_texts_if_only_the_reader_has_changed(servic
 
 
 @pytest.fixture
-def letters(service, monkeypatch):
+def letters(service):
     """Return the words of a command that reuses answers, after release 0.6.0 has run it on a letter and a page."""
     define(ASK | {"reuse": True})
     Path("in").mkdir()
     Path("in/a.docx").write_bytes(letter("old"))
     Path("in/b.html").write_text(TAB)
     words = ("flow.json", "--input-file", "tickets=in")
-    with monkeypatch.context() as patch:
-        patch.setattr(Source, "as_before_0_7", True)
+    with as_release("0.6.0"):
         run(*words)
     service.reset()
     return words

@@ -14,8 +14,7 @@ from wsaios.cli import search as cli_search
 from wsaios.cli import task_list
 from wsaios.cli.task import task as task_commands
 from wsaios.cli.workflow.runs import runs as run_commands
-from wsaios.kernel.errors import InvalidInput, WrongVersion
-from wsaios.scheduler.requests import ListUnfinishedCleanUps
+from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.service.storage import timed_scan
 from wsaios.testing import FakeModel
 
@@ -193,23 +192,6 @@ async def test_an_interrupted_command_shows_its_matches_and_how_to_continue(sche
     assert (result.exit_code, result.stdout.split()) == (130, tasks[:1])
     assert "UTC, 1 found" in result.stderr
     assert f"--after {tasks[1]}" in result.stderr
-
-
-async def test_a_dotted_search_warns_if_the_scheduler_is_too_old_for_it(scheduler, monkeypatch, caplog):
-    send = wsaios.Scheduler._send  # noqa: SLF001
-
-    async def send_to_old_scheduler(request):
-        if isinstance(request, ListUnfinishedCleanUps):
-            raise WrongVersion.unknown_request("unfinished_clean_ups", "0.14.0")
-        return await send(scheduler, request)
-
-    await scheduler.tasks(arguments={"a.b": 1})
-    monkeypatch.setattr(scheduler, "_send", send_to_old_scheduler)
-    await scheduler.tasks(arguments={"a": 1})
-    assert "earlier release" not in caplog.text
-    await scheduler.tasks(arguments={"a.b": 1})
-    await scheduler.runs(input={"a.b": 1})
-    assert caplog.text.count("does not search inside objects") == 2
 
 
 async def test_the_command_stops_asking_a_stalled_scheduler_for_lanes(scheduler, monkeypatch):

@@ -75,10 +75,6 @@ def test_a_value_right_beside_its_label_does_not_mix_the_other_boxes():
     assert text.splitlines() == ["Heating 85", "Sign and", "date it", "For office", "use", "f1: 85"]
 
 
-def test_the_form_of_0_7_0_can_be_read_again():
-    assert form_lines("/FT /Tx /T (f1) /V (85)", release="0.7.0") == ["Rent", "Heating", "Water", "f1: 85"]
-
-
 def test_a_field_that_no_page_refers_to_is_read():
     form = "/AcroForm << /Fields [5 0 R] >>"
     data = drawn_pdf(typed("One"), objects=("<< /FT /Tx /T (name) /V (Ann) >>",), catalog=form)

@@ -78,10 +78,6 @@ def test_other_differences_keep_the_text_of_pypdf(drawn, shown):
     assert best_text(drawn, shown) == drawn
 
 
-def test_the_characters_of_0_7_0_can_be_read_again():
-    assert read("a.pdf", drawn_pdf(digits("25", [0, 0.3])), release="0.7.0").text == "2255"
-
-
 def test_a_space_that_only_pypdf_finds_stays():
     assert best_text("Last term: \x0040", "Lastterm: -40") == "Last term: -40"
 

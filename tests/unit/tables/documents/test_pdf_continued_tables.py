@@ -144,7 +144,3 @@ def test_a_report_that_is_typed_with_spaces_keeps_them():
     commands = [table([[line] for line in lines]) for lines in pages]
     data = drawn_pdf(*commands, font=f"/FirstChar 32 /LastChar 126 /Widths [{'600 ' * 95}]")
     assert read("a.pdf", data).text == "\n\n".join(map("\n".join, pages))
-
-
-def test_the_text_of_an_earlier_release_stays():
-    assert texts(table(FIRST), table(CREDITS), release="0.7.0")[1].startswith("8 June Ferry 12.00\n")

@@ -1,7 +1,9 @@
 """The tables of a PDF are placed by position, and a page that was right keeps its text."""
 
+import io
 import sys
 
+import pypdf
 import pytest
 
 from tests.doubles.documents import drawn_pdf, typed
@@ -30,6 +32,10 @@ def by_column(rows, **options):
 
 def page(commands, **options):
     return read("a.pdf", drawn_pdf("".join(commands)), **options)
+
+
+def in_drawing_order(commands):
+    return pypdf.PdfReader(io.BytesIO(drawn_pdf("".join(commands)))).pages[0].extract_text().strip()
 
 
 @pytest.mark.parametrize("turn", ["", "0 1 -1 0 100 0 cm "], ids=["upright", "turned"])
@@ -93,7 +99,7 @@ def test_raised_digits_are_marked_only_after_a_digit(base, raised, text):
     ids=["full table", "last cell empty", "columns", "addresses", "list", "page number"],
 )
 def test_a_page_that_was_right_keeps_its_text(commands):
-    assert page(commands) == page(commands, release="0.6.0")
+    assert page(commands).text == in_drawing_order(commands)
 
 
 def test_right_to_left_text_is_never_replaced():
@@ -111,7 +117,7 @@ def test_without_pdfium_the_text_stays_and_has_a_note(monkeypatch, reason):
     else:
         monkeypatch.setattr(words, "MAX_PAGE_CHARS", 1)
     document = page(by_column(STOCK))
-    assert document.text == page(by_column(STOCK), release="0.6.0").text
+    assert document.text == in_drawing_order(by_column(STOCK))
     assert reason in document.note
     assert document.is_provisional
 

@@ -1,5 +1,7 @@
 """Columns with line spacings of their own are read one after the other, and tables keep their rows."""
 
+from itertools import zip_longest
+
 import pytest
 
 from tests.doubles.documents import drawn_pdf, typed
@@ -69,10 +71,9 @@ def test_values_of_several_lines_start_beside_their_labels():
     assert {"Vessel Northern Star", "Berth East pier", "Crew 12"} < set(lines)
 
 
-def test_the_mixed_columns_of_0_7_0_can_be_read_again_and_count_as_broken_sentences():
+def test_mixed_columns_count_as_broken_sentences():
     commands = column(CAREER, 40, 14) + column(SIDE, 380, 17)
-    mixed = lines_of(commands, release="0.7.0")
-    assert mixed[:2] == ["Career Licences", "Coast Ferries Radio"]
+    mixed = [" ".join(pair) for pair in zip_longest(CAREER, SIDE, fillvalue="")]
     drawn = "\n".join(CAREER + SIDE)
     assert len(broken_sentences("\n".join(mixed), drawn)) == 2
     assert broken_sentences("\n".join(lines_of(commands)), drawn) == []

@@ -7,15 +7,12 @@ import threading
 import openpyxl
 import pyarrow.parquet as pq
 import pytest
-from msgspec.structs import replace
 
 from tests.unit.batches.read_back import read_back
-from wsaios.batches.results.files import Paths, result_files
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.output import parquet_file
 from wsaios.tables.output import table as table_module
 from wsaios.tables.output.formats import writer_for
-from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.output.table import Table
 
 TEXTS = ["two\nlines", "a\r\nb\rc", 'say "a, b"', "你好 😀", " padded ", "007", "1e5", "\x00\x07\x1b[0m", "_x0041_"]
@@ -72,17 +69,6 @@ def test_a_table_without_rows_has_a_header(write, extension):
 def test_a_column_of_a_workbook_is_as_wide_as_its_values_up_to_a_limit(write, tmp_path, name, values, width):
     write(".xlsx", values, name)
     assert int(openpyxl.load_workbook(tmp_path / "r.xlsx").active.column_dimensions["B"].width) == width
-
-
-async def test_a_workbook_without_widths_is_recognised_as_that_of_an_earlier_release(tmp_path):
-    paths = Paths.of(str(tmp_path / "r.xlsx"))
-    with result_files(paths, ["label"], layout=replace(ResultLayout.of(), fits_columns=False)) as files:
-        files.sync()
-        files.install(lambda _: None)
-    with result_files(paths, ["label"]) as files:
-        files.sync()
-        assert files.differ()
-        assert await files.only_add_columns()
 
 
 def test_csv_escapes_formulas_reversibly_and_says_so(write):
