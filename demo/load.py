@@ -20,7 +20,7 @@ from tempfile import TemporaryDirectory
 import httpx
 import msgspec
 
-from wsaios.kernel.alert import AlertList
+from wsaios.kernel.monitoring.alert import AlertList
 from wsaios.monitoring.loadtest.observer import events_of
 
 WSAIOS = (sys.executable, "-m", "wsaios")

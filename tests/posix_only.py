@@ -52,7 +52,7 @@ _NOT_ON_WINDOWS = {
         "acceptance/shutdown/test_processes.py",
         "acceptance/chaos/test_copies.py",
         "conformance/ways/",
-        "integration/sdk/copies/",
+        "integration/sdk/app_workers/",
         "integration/engines/cluster/test_existing_tasks.py",
         "integration/engines/cluster/test_faults.py",
         "integration/engines/cluster/test_rabbitmq.py",

@@ -7,16 +7,16 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from wsaios.config import scheduling
-from wsaios.config.alerts import AlertsConfig, Rule
-from wsaios.config.celery_apps import CeleryApp
 from wsaios.config.file import Config
-from wsaios.config.kafka import KafkaConfig
-from wsaios.config.lanes import LocalLane, RemoteLane
-from wsaios.config.ray_lane import SHARED_KEYS, RayLane
+from wsaios.config.sections import scheduling
+from wsaios.config.sections.alerts import AlertsConfig, Rule
+from wsaios.config.sections.celery_apps import CeleryApp
+from wsaios.config.sections.kafka import KafkaConfig
+from wsaios.config.sections.lanes import LocalLane, RemoteLane
+from wsaios.config.sections.ray_lane import SHARED_KEYS, RayLane
 from wsaios.kernel import policy
-from wsaios.kernel.limit import Learn
-from wsaios.kernel.task import CallOptions
+from wsaios.kernel.tasks.limit import Learn
+from wsaios.kernel.tasks.task import CallOptions
 
 NAME = "NAME"
 """In a table's path, stands for any name that the user chooses."""

@@ -225,7 +225,7 @@ def cli_page() -> str:
         parts += [f"## {path}\n", f"`{usage}`\n", f"{inspect.cleandoc(command.help or '')}\n"]
         if rows:
             parts.append(_table(rows))
-    meanings = importlib.import_module("wsaios.cli.errors").MEANINGS
+    meanings = importlib.import_module("wsaios.cli.common.errors").MEANINGS
     rows = [f"| {status} | {meaning} |" for status, meaning in meanings]
     parts += ["## Exit statuses\n", "\n".join(["| status | meaning |", "|---|---|", *rows]) + "\n"]
     return _page(parts)

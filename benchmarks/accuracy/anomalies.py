@@ -15,7 +15,7 @@ from itertools import product
 from random import Random
 from statistics import fmean
 
-from wsaios.config.anomalies import ForecastConfig
+from wsaios.config.sections.anomalies import ForecastConfig
 from wsaios.monitoring.anomalies.lstm import Lstm
 from wsaios.monitoring.anomalies.lstm_training import train
 from wsaios.monitoring.anomalies.residuals import Forecaster, Residuals, Smoothing

@@ -23,7 +23,7 @@ import numpy as np
 
 from wsaios.inference.models import resolve
 from wsaios.inference.weights import MINILM
-from wsaios.kernel.classifier import Prediction
+from wsaios.kernel.batches.classifier import Prediction
 from wsaios.scheduler.core.cascade.recall import recall_targets
 from wsaios.scheduler.core.cascade.sampling import allowed_errors, count_to_keep, sample_key
 from wsaios.scheduler.core.cascade.training import POOL_ROWS, Training, cross_validated, training_order

@@ -11,7 +11,7 @@ from benchmarks.harness.processes import Job
 from wsaios import Scheduler
 from wsaios.inference.models import resolve
 from wsaios.inference.weights import MINILM, minilm_folder
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 
 _ITEMS: Final = ("card", "new laptop", "order from last week", "second replacement for the broken kettle")
 _FAULTS: Final = ("is late.", "has not arrived yet.", "was charged twice, and nobody has answered my emails about it.")

@@ -27,8 +27,8 @@ from wsaios.definitions.examples import encode_examples, prompt_key
 from wsaios.inference.models import open_model
 from wsaios.inference.nearest_label import LabelSet, Vector
 from wsaios.inference.weights import BUILT_IN
-from wsaios.kernel.cascade import CONFIDENCE
-from wsaios.kernel.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
+from wsaios.kernel.batches.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
+from wsaios.kernel.models.cascade import CONFIDENCE
 from wsaios.scheduler.core.cascade.training import Training
 
 _GRADED_ROWS: Final = 700

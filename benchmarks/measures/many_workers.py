@@ -13,7 +13,7 @@ from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
 from benchmarks.workloads.simulated_workers import HANDLER, LANE
 from tests.servers.redis import served_redis
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 
 _US: Final = 1_000_000
 

@@ -8,7 +8,7 @@ from benchmarks.harness.figures import Values
 from benchmarks.harness.processes import Job
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, HandlerSpec, LaneSpec, Shard, Task
+from wsaios.kernel.tasks.task import Body, HandlerSpec, LaneSpec, Shard, Task
 from wsaios.scheduler.components.executor.executor import Executor
 
 BATCH: Final = 16

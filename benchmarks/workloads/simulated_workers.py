@@ -15,14 +15,14 @@ import msgspec
 import redis.asyncio
 
 from benchmarks.workloads.remote_handlers import wait
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.celery.broker import queue_of
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.transport import Deliver
 from wsaios.engines.remote.worker import Worker
-from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec
 
 LANE: Final = "remote"
 HANDLER: Final = "wait"

@@ -13,16 +13,16 @@ import msgspec
 from wsaios.definitions.calls import seconds
 from wsaios.inference.custom import WordByWord
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.order_keys import KEPT_TURNS
 from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
-from wsaios.kernel.views import Status
+from wsaios.kernel.reports.views import Status
+from wsaios.kernel.tasks.order_keys import KEPT_TURNS
 from wsaios.sdk.admin.maintenance import reading_of
+from wsaios.sdk.client.blocking import LoopThread
+from wsaios.sdk.client.client import Client
+from wsaios.sdk.client.redirection import clients_redirected, ledger_in_use
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.embedded.temporary import on_temporary_ledger
-from wsaios.sdk.remote.blocking import LoopThread
-from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.redirection import clients_redirected, ledger_in_use
 
 __all__ = ["AppClient", "FakeModel", "run_app"]
 

@@ -3,7 +3,7 @@
 from typing import assert_type
 
 import wsaios
-from wsaios.sdk.remote.blocking import BlockingTask
+from wsaios.sdk.client.blocking import BlockingTask
 
 scheduler = wsaios.Scheduler()
 

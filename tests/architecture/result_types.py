@@ -6,8 +6,8 @@ from typing import Annotated, Any, Literal, assert_type
 
 import wsaios
 from wsaios.kernel.errors import TaskFailed
+from wsaios.sdk.client.blocking import BlockingTask
 from wsaios.sdk.function_calls import FunctionCalls
-from wsaios.sdk.remote.blocking import BlockingTask
 
 scheduler = wsaios.Scheduler()
 

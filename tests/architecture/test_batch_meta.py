@@ -1,4 +1,4 @@
-"""`kernel/batch_meta.py` lists every key of a batch's metadata. mypy alone accepts a misspelt key in `get` and `in`."""
+"""`batch_meta.py` lists every key of a batch's metadata. mypy alone accepts a misspelt key in `get` and `in`."""
 
 import ast
 
@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from tests.architecture.modules import SOURCE
-from wsaios.kernel.batch_meta import BatchMeta
-from wsaios.kernel.task import Batch
+from wsaios.kernel.storage.batch_meta import BatchMeta
+from wsaios.kernel.tasks.task import Batch
 
 # In these, `meta` is what Celery, AWS or llama.cpp returns.
-OTHER_META = ("engines/celery/", "engines/provider/response.py", "inference/openai/server_software.py")
+OTHER_META = ("engines/celery/", "engines/provider/response.py", "inference/openai/servers/server_software.py")
 BUILDERS = {"meta", "_texts_meta"}
 
 

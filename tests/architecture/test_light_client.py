@@ -65,7 +65,7 @@ async def test_a_client_of_a_running_scheduler_loads_nothing_that_its_contract_f
     scheduler.add_handler("double", double)
     async with scheduler:
         loaded = set((await asyncio.to_thread(run, tmp_path, WITH_A_SCHEDULER, ledger)).split())
-    assert "wsaios.sdk.remote.client" in loaded
+    assert "wsaios.sdk.client.client" in loaded
     assert loaded & forbidden == set()
 
 

@@ -6,7 +6,7 @@ from typing import get_args, get_overloads
 import pytest
 
 from wsaios import AsyncClient, Client, Context, Scheduler, submit_in
-from wsaios.config.models import Api, Balance, ModelConfig
+from wsaios.config.sections.models import Api, Balance, ModelConfig
 from wsaios.definitions.batch_options import CHANGEABLE
 from wsaios.definitions.batch_options import OPTIONS as BATCH_OPTIONS
 from wsaios.definitions.calls import _SETTERS, ATTEMPT_OPTIONS, USAGE_OPTIONS
@@ -15,7 +15,7 @@ from wsaios.definitions.triggers.declare import _OPTIONS as TRIGGERED_OPTIONS
 from wsaios.definitions.triggers.targets import _UNSUPPORTED_OPTIONS
 from wsaios.definitions.workflow.inputs import OPTIONS as RUN_OPTIONS
 from wsaios.engines.invoke.blocking_context import BlockingContext
-from wsaios.kernel.accounts import LINEAGE
+from wsaios.kernel.costs.accounts import LINEAGE
 from wsaios.kernel.option_types import ModelOptions
 from wsaios.registry.registry import _HANDLER_OPTIONS
 from wsaios.scheduler.service.calls.durable import _REFUSED_CHILD_OPTIONS

@@ -2,7 +2,8 @@
 
 # ruff: noqa: SLF001  # the texts are private, but their wording is not
 
-from wsaios.kernel import intake, limit, provider_batch, stored_response
+from wsaios.kernel.providers import provider_batch, stored_response
+from wsaios.kernel.tasks import intake, limit
 from wsaios.scheduler.core.dispatch import starter
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import reports, stages

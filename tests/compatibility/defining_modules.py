@@ -10,6 +10,7 @@ from pathlib import Path
 from tests.architecture.modules import module_names
 from tests.compatibility import facts
 from tests.compatibility.public_names import exported_values
+from wsaios.kernel.stored_modules import stored_module
 
 LIST = Path(__file__).with_name("defining_modules.txt")
 
@@ -18,7 +19,7 @@ def current():
     """Return the full name of each, as a handler's digest and a stored step have it."""
     public = [value for value in exported_values().values() if inspect.isclass(value) or inspect.isfunction(value)]
     defined = (value for value in (*public, *_exceptions()) if value.__module__.startswith("wsaios."))
-    return {f"{value.__module__}.{value.__qualname__}" for value in defined}
+    return {f"{stored_module(value.__module__)}.{value.__qualname__}" for value in defined}
 
 
 def _exceptions():

@@ -10,7 +10,7 @@ import sys
 from pydantic import BaseModel
 
 from wsaios import Context, Scheduler
-from wsaios.engines.local.owner import LocalOwner
+from wsaios.engines.local.leader import LocalOwner
 
 
 class Update(BaseModel):

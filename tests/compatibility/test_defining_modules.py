@@ -1,4 +1,4 @@
-"""Public classes and functions, and exceptions, stay in the modules that released them."""
+"""Public classes and functions, and exceptions, keep the module names under which they are stored."""
 
 import pytest
 

@@ -9,7 +9,7 @@ import pytest
 from tests.compatibility.stored import LEDGERS, SETTINGS, restore
 from tests.forking import forked
 from wsaios import AsyncClient, Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
-from wsaios.kernel.record import Record
+from wsaios.kernel.storage.record import Record
 from wsaios.scheduler.api.records import Records
 
 FAR_FUTURE = datetime(2080, 1, 1, tzinfo=UTC)

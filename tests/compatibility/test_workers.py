@@ -17,7 +17,7 @@ from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import ROOT, Served
 from wsaios import Client
 from wsaios.cli.config.workers import worker_lines
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 
 pytestmark = pytest.mark.slow
 HANDLERS = ("--handler", "model/chat", "--handler", "typed:twice", "--handler", "typed:embed")

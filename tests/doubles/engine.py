@@ -33,7 +33,7 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.kernel.task import Failure, LaneKind, LaneSpec
+from wsaios.kernel.tasks.task import Failure, LaneKind, LaneSpec
 
 _GROUP: Final = 3
 _PAUSE_US: Final = (1_000, 1_000_000)

@@ -14,8 +14,8 @@ from tests.doubles.ledger_store import CommitApplier, Tables, clone, forget_shar
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
-from wsaios.kernel.run import RunState
 from wsaios.kernel.states import State
+from wsaios.kernel.workflows.run import RunState
 
 _SLOTS: Final = 1022
 

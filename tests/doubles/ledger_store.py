@@ -6,13 +6,13 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.batches.answer_index import IndexEntry
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
-from wsaios.kernel.record import Record
-from wsaios.kernel.run import Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch, BatchState, Codec, Outcome, Shard, Task
+from wsaios.kernel.storage.record import Record
+from wsaios.kernel.tasks.task import Batch, BatchState, Codec, Outcome, Shard, Task
+from wsaios.kernel.workflows.run import Run, RunState, StepRow, StepState, StoredDefinition
 
 FACT_LOG_KEPT: Final = 64
 _SLOT: Final = 1023 << 12

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from wsaios.kernel.ports.engine import Attempt, Ended, ProgressReport, Verdict, Work
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 
 class ScriptedOutcome(msgspec.Struct, frozen=True):

@@ -19,9 +19,9 @@ from wsaios.kernel.errors import NotPossible, UnknownTrigger
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import ActOnTrigger, Emit, Event, Publish, PutTrigger, Route
 from wsaios.kernel.ports.ledger import Commit
-from wsaios.kernel.run import RunState, StoredDefinition
-from wsaios.kernel.task import Flag
-from wsaios.kernel.trigger import (
+from wsaios.kernel.tasks.task import Flag
+from wsaios.kernel.workflows.run import RunState, StoredDefinition
+from wsaios.kernel.workflows.trigger import (
     OnChange,
     OnCron,
     OnEvent,

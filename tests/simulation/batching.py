@@ -14,7 +14,7 @@ from tests.simulation.world import World
 from wsaios.kernel.errors import NotPossible, UnknownBatch
 from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.ports.events import AbortBatch, OpenBatch, SealBatch, StageRows
-from wsaios.kernel.task import Batch, BatchState, NewTask
+from wsaios.kernel.tasks.task import Batch, BatchState, NewTask
 
 _HANDLERS: Final = ("vector", "vector", "sheet", "echo", "once", "late")
 

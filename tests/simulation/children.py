@@ -14,7 +14,7 @@ import msgspec
 from tests.simulation.durable_history import DurableHistory, play
 from wsaios.kernel.ports.durable_events import ReadSteps, WatchStep
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 
 _PARENTS = 4
 _TURNS = 8

@@ -20,13 +20,13 @@ from types import SimpleNamespace
 from tests.simulation.durable_history import DurableHistory, play
 from wsaios import GiveUp
 from wsaios.engines.local.slot_release import CALL
-from wsaios.kernel.clean_ups import UNFINISHED, decode_unfinished
-from wsaios.kernel.durable import STEPS, decode_step, prefix_of
 from wsaios.kernel.errors import NotPossible, Unacknowledged
+from wsaios.kernel.functions.clean_ups import UNFINISHED, decode_unfinished
+from wsaios.kernel.functions.durable import STEPS, decode_step, prefix_of
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.durable_events import DeliverSignal
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 
 _MAX_ATTEMPTS = 3
 _OPTIONS = Options(max_attempts=_MAX_ATTEMPTS, backoff_initial_s=0.3, backoff_max_s=0.3)

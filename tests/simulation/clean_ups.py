@@ -20,7 +20,7 @@ from wsaios.kernel.errors import NotPossible, Unacknowledged
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 
 STATES = (State.RUNNING, State.RETRYING, State.READY, State.PAUSED, State.PENDING)
 _OPTIONS = Options(max_attempts=100, backoff_initial_s=0.3, backoff_max_s=0.3)

@@ -16,7 +16,7 @@ from tests.simulation.scenario import LANES, POLICIES, VARIANTS
 from wsaios.kernel.policy import FairShare, Ordering
 from wsaios.kernel.ports.events import HandlerRegistered, Hold, LaneRegistered, Reorder, RestrictToWork, Scope
 from wsaios.kernel.states import State
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 PRUNE_AGE_US: Final = 5_000_000
 _TAKES: Final = 0.3

@@ -36,7 +36,7 @@ from wsaios.kernel.ports.events import (
 )
 from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, Query, RecoveryState
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, LaneSpec, effective
+from wsaios.kernel.tasks.task import Failure, LaneSpec, effective
 from wsaios.scheduler.core.core import Core
 
 _FETCH: Final = -1

@@ -2,9 +2,9 @@
 
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import CALLER, HANDLERS
-from wsaios.kernel.intake import NOT_ADMITTED
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Effective, Flag, Outcome, effective
+from wsaios.kernel.tasks.intake import NOT_ADMITTED
+from wsaios.kernel.tasks.task import Effective, Flag, Outcome, effective
 
 _OPTIONS = {spec.name: spec.options for spec in (*HANDLERS, CALLER)}
 

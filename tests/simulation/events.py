@@ -15,12 +15,12 @@ from random import Random
 import msgspec
 
 from tests.simulation.durable_history import DurableHistory, play
-from wsaios.kernel.durable import SIGNALS
 from wsaios.kernel.errors import NotPossible, Unacknowledged
+from wsaios.kernel.functions.durable import SIGNALS
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import DeliverSignal
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.durable.unread_events import UNREAD
 
 NAMES = ("message", "upload")

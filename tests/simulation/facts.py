@@ -14,7 +14,7 @@ from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.ports.ledger import Query
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState, HandlerSpec, LaneSpec, Shard, Task
+from wsaios.kernel.tasks.task import BatchState, HandlerSpec, LaneSpec, Shard, Task
 from wsaios.scheduler.core.core import Core
 
 

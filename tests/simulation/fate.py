@@ -16,7 +16,7 @@ from wsaios.kernel.errors import Fenced, LedgerUnavailable
 from wsaios.kernel.ports.engine import Report, WorkerLost
 from wsaios.kernel.ports.events import Effects, HandlerRegistered, LaneRegistered, Reported, RequeueRunning
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState, HandlerSpec
+from wsaios.kernel.tasks.task import BatchState, HandlerSpec
 
 PROBE_US: Final = 2_500_000
 """After how long without a word the engine is asked about an attempt; a delayed report takes less."""

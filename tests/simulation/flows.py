@@ -17,9 +17,9 @@ from wsaios.kernel.errors import NotPossible, UnknownRun
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
 from wsaios.kernel.ports.ledger import Commit, StepsOf
-from wsaios.kernel.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
 from wsaios.kernel.states import State
-from wsaios.kernel.trigger import EmittedEvent
+from wsaios.kernel.workflows.run import EARLY, WHOLE, BufferedEvent, NewRun, Run, RunState, StepRow, StepState
+from wsaios.kernel.workflows.trigger import EmittedEvent
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.triggers.events import EMITTED
 from wsaios.scheduler.core.workflows.recovery import state_of

@@ -4,12 +4,12 @@ from collections import Counter
 from random import Random
 
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
-from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.batches.batch_definition import stop_of
+from wsaios.kernel.costs.usage import Cap, Spend
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Act, DefineBatch, Reported, Scope, SetQuotas
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, NewTask
-from wsaios.kernel.usage import Cap, Spend
+from wsaios.kernel.tasks.task import Failure, NewTask
 
 ROW_TOKENS = 100
 _FAULTS = {

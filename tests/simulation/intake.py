@@ -10,7 +10,7 @@ from tests.simulation.scenario import HANDLERS
 from tests.simulation.world import World
 from wsaios.kernel.ids import SLOTS, IdMaker
 from wsaios.kernel.ports.events import AdmitTasks
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 _REASON: Final = "as the dice said"
 

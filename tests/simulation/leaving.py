@@ -12,9 +12,9 @@ from tests.simulation.world import Order
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, ProgressReport, Returned, Verdict, Work
 from wsaios.kernel.ports.events import Closed, Effects, Event, Reported
-from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState, HandlerSpec, Task, effective
+from wsaios.kernel.tasks.retry import SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import BatchState, HandlerSpec, Task, effective
 
 _SPECS: dict[str, HandlerSpec] = {spec.name: spec for spec in (*HANDLERS, CALLER)}
 

@@ -11,10 +11,10 @@ from tests.doubles.ledger_store import Tables
 from tests.simulation.facts import After
 from tests.simulation.occupancy import Call, Occupancy, scopes
 from tests.simulation.red import Check, require
-from wsaios.kernel.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts, millionths
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.engine import AttemptRef, Report, Returned, Work
-from wsaios.kernel.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
+from wsaios.kernel.tasks.limit import REQUESTS, TASKS, Learn, Limit, Rate, amounts, millionths
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import NO_OPTIONS, Effective, HandlerSpec, Options, Shard, Task, effective
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 

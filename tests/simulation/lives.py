@@ -13,8 +13,8 @@ from tests.simulation.scenario import US_PER_POINT
 from wsaios.kernel.policy import CriticalPath, Facts, Fcfs, Mlfq, Ordering, Priority
 from wsaios.kernel.ports.ledger import Commit
 from wsaios.kernel.states import ALLOWED, State
-from wsaios.kernel.task import BatchState, Entry, Flag, Outcome, Task
-from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.kernel.tasks.task import BatchState, Entry, Flag, Outcome, Task
+from wsaios.scheduler.core.dispatch.priorities.reorder import ORDER
 from wsaios.scheduler.core.tasks.reports import GIVEN_BACK
 from wsaios.scheduler.core.triggers.events import EMITTED
 from wsaios.scheduler.core.workflows.event_waits import SIGNALLED

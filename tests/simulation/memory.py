@@ -11,9 +11,9 @@ from tests.simulation.limits import excused, gated, key_is_promised
 from tests.simulation.order import MAX_IDLE_STEPS, lingering_until_us, may_start, place_of
 from tests.simulation.red import Check, require
 from tests.simulation.stages import check_queues
-from wsaios.kernel.retry import POISON_LOSSES
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState, Flag, Task
+from wsaios.kernel.tasks.retry import POISON_LOSSES
+from wsaios.kernel.tasks.task import BatchState, Flag, Task
 
 _TIMED: Final = frozenset({State.PENDING, State.RETRYING})
 _UNSTARTED: Final = frozenset({State.PENDING, State.READY, State.PAUSED})

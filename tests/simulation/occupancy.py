@@ -7,7 +7,6 @@ import msgspec
 
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import limit_of
-from wsaios.kernel.limit import Amounts
 from wsaios.kernel.ports.engine import (
     AttemptRef,
     Ended,
@@ -20,8 +19,9 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, LaneSpec, Shard
+from wsaios.kernel.tasks.limit import Amounts
+from wsaios.kernel.tasks.retry import SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, PRIORITY_CLASSES, LaneSpec, Shard
 from wsaios.scheduler.components.executor.slots import Slots
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 

@@ -14,12 +14,12 @@ from tests.simulation.scenario import US_PER_POINT, limit_of
 from tests.simulation.stages import held_back
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.ledger import ReadyAfter
-from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Flag, Shard, Task
+from wsaios.kernel.tasks.retry import SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.suspended import SuspendedCalls
 from wsaios.scheduler.components.executor.values import Ref
-from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.core.dispatch.priorities.reorder import ORDER
 from wsaios.scheduler.core.dispatch.starter import GAVE_WAY
 from wsaios.scheduler.core.tasks.control import Sweep
 

@@ -12,13 +12,13 @@ from math import inf
 from random import Random
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.durable import StepWait
-from wsaios.kernel.order_keys import QUEUES
+from wsaios.kernel.functions.durable import StepWait
 from wsaios.kernel.ports import events as ev
 from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WatchStep
 from wsaios.kernel.ports.engine import Ended, Freed, Verdict
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.order_keys import QUEUES
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.state.order_queues import calls_that_keep_turns
 
 _HANDLERS = ("plain", "function", "child")

@@ -11,8 +11,8 @@ from tests.simulation.handlers import tag_of
 from tests.simulation.red import Check, require
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.ledger import RecoveryState
-from wsaios.kernel.task import Flag
-from wsaios.kernel.trigger import TriggerParsers
+from wsaios.kernel.tasks.task import Flag
+from wsaios.kernel.workflows.trigger import TriggerParsers
 from wsaios.scheduler.components.goals import GoalQueue
 from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore

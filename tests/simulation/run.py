@@ -13,8 +13,8 @@ from tests.simulation.mishaps import Mishap
 from tests.simulation.red import Red
 from tests.simulation.scenario import Scenario, scenario
 from tests.simulation.small import small_pieces
-from wsaios.kernel.run import StepState
 from wsaios.kernel.states import ALLOWED, State
+from wsaios.kernel.workflows.run import StepState
 
 TURNS: Final = 300
 

@@ -19,7 +19,7 @@ from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Reply
 from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Outcome, Task, clamp_priority
+from wsaios.kernel.tasks.task import Flag, Outcome, Task, clamp_priority
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
 from wsaios.scheduler.components.executor.limits.limiter import Limiter

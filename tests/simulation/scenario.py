@@ -7,8 +7,8 @@ import msgspec
 
 from tests.doubles.faults import WILD, FaultPlan
 from wsaios.kernel.policy import CriticalPath, Deadline, Fcfs, Mlfq, Multifactor, Priority
-from wsaios.kernel.stage import OVERFLOWS, Stage
-from wsaios.kernel.task import CALLBACK_HANDLER, HISTORY_KEPT, HandlerSpec, LaneSpec, Options
+from wsaios.kernel.tasks.stage import OVERFLOWS, Stage
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, HISTORY_KEPT, HandlerSpec, LaneSpec, Options
 
 US_PER_POINT: Final = 50_000
 """A point of priority is worth 50 ms of waiting, so that ageing decides something within seconds."""

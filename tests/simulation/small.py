@@ -13,12 +13,13 @@ from wsaios.definitions.triggers import due
 from wsaios.kernel.policy import Ordering, Priority
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.ledger import RecoveryState
-from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering import timers
 from wsaios.scheduler.core import core
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch import reorder, shard_cleanup
+from wsaios.scheduler.core.dispatch import shard_cleanup
+from wsaios.scheduler.core.dispatch.priorities import reorder
 from wsaios.scheduler.core.state import task_table
 from wsaios.scheduler.core.tasks import batches, control, dependencies
 from wsaios.scheduler.core.workflows import runs, steps

@@ -2,9 +2,9 @@
 
 from tests.simulation.facts import After
 from tests.simulation.red import Check, require
-from wsaios.kernel.stage import queue_after, queues
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Flag, Shard
+from wsaios.kernel.tasks.stage import queue_after, queues
+from wsaios.kernel.tasks.task import Batch, Flag, Shard
 
 
 def check_queues(after: After, batch: Batch) -> None:

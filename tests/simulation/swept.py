@@ -7,7 +7,7 @@ from tests.simulation.red import Check, require
 from tests.simulation.world import World
 from wsaios.kernel.ports.events import Scope, Verb
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import BatchState, Outcome, Task
+from wsaios.kernel.tasks.task import BatchState, Outcome, Task
 
 _BROKEN = frozenset({State.FAILED, State.LOST})
 

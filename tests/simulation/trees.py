@@ -9,17 +9,17 @@ from random import Random
 from tests.simulation.purpose import FiveComponents
 from tests.unit.scheduler.rig import Rig
 from wsaios.definitions.batch_definitions import with_definition
-from wsaios.kernel.accounts import ACCOUNTS, prefix_of, statement_of
+from wsaios.kernel.costs.accounts import ACCOUNTS, prefix_of, statement_of
+from wsaios.kernel.costs.usage import BILLION, BY_BATCH, Spend, Subtotal
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports import events as ev
 from wsaios.kernel.ports.components import PROGRESS, Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
-from wsaios.kernel.run import NewRun, RunState
-from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
-from wsaios.kernel.usage import BILLION, BY_BATCH, Spend, Subtotal
+from wsaios.kernel.tasks.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.workflows.run import NewRun, RunState
 from wsaios.scheduler.core.assemble import assemble
-from wsaios.scheduler.core.dispatch.account_book import records_of, total_of
+from wsaios.scheduler.core.dispatch.spending.account_book import records_of, total_of
 from wsaios.scheduler.core.state.working_set import is_over
 from wsaios.sdk.workflows import plan_in
 

@@ -16,10 +16,10 @@ from tests.simulation.limits import asking
 from tests.simulation.red import Check, require
 from tests.simulation.scenario import HANDLERS, KEY_LIMITS, Scenario, limit_of, way
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, Unacknowledged
-from wsaios.kernel.limit import Limit
 from wsaios.kernel.ports.events import Barrier, Closed, Event, SetLimits, Submit, SubmitGroup
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask, Options
+from wsaios.kernel.tasks.limit import Limit
+from wsaios.kernel.tasks.task import NewTask, Options
 
 WINDOW_US: Final = 2_000_000
 _CHOSEN: Final = (State.PENDING, State.READY, State.RUNNING, State.RETRYING, State.PAUSED)

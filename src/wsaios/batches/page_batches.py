@@ -17,17 +17,17 @@ from wsaios.batches.costs.earlier_texts.history import rows_of
 from wsaios.batches.hosts.driver import BatchDriver, Host, is_finished
 from wsaios.batches.map.frames import DictRows
 from wsaios.batches.map.job import HANDLER_WAIT_S
+from wsaios.batches.plan.inputs.stored_texts import store_page_texts
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import InputRows, Supplied
 from wsaios.batches.plan.planner import BatchPlan, prepare
-from wsaios.batches.plan.request import BatchRequest
-from wsaios.batches.plan.stored_texts import store_page_texts
-from wsaios.batches.plan.supplied import InputRows, Supplied
 from wsaios.batches.progress.displays import Progress, SilentProgress
 from wsaios.batches.results.reader import SUCCEEDED
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.inference.ocr_model import OCR_MODEL
 from wsaios.kernel.errors import ModelUnavailable, UnknownHandler
-from wsaios.kernel.task import Batch
-from wsaios.kernel.views import RowResult, amount
+from wsaios.kernel.reports.views import RowResult, amount
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.requests import BatchStatusOf
 from wsaios.tables.documents.document import Document
 from wsaios.tables.files.scanned_pages import Recognise, ScannedPage, pictures_of

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from wsaios.config.celery_apps import CeleryApp
+from wsaios.config.sections.celery_apps import CeleryApp
 from wsaios.engines.local.tracker import Warn
 from wsaios.kernel.errors import MissingExtra
 

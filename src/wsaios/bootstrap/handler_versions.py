@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from wsaios.engines.remote.supply import Supply
 from wsaios.kernel.ports.change import Change
-from wsaios.kernel.task import HandlerSpec, HandlerVersion
+from wsaios.kernel.tasks.task import HandlerSpec, HandlerVersion
 
 _FACT: Final = ("owner", "handler_versions")
 Versions = dict[str, tuple[HandlerVersion, ...]]

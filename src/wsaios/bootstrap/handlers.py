@@ -6,7 +6,7 @@ from typing import Any
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import HandlerSpec, LaneKind, LaneSpec, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneKind, LaneSpec, Options
 from wsaios.system import features
 
 

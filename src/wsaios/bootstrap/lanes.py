@@ -9,7 +9,7 @@ from wsaios.bootstrap.settings import MAX_LIMIT, Settings, callback_keys
 from wsaios.definitions.calls import amounts_of, check_integer, seconds
 from wsaios.definitions.limits import check_reserved_slots
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import LaneKind, LaneSpec, Processes
+from wsaios.kernel.tasks.task import LaneKind, LaneSpec, Processes
 from wsaios.system import features
 from wsaios.system.cpus import usable_cpus
 

@@ -6,8 +6,8 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Ledger, Reads, RecoveryState
+from wsaios.ledger.leadership import Holder, holder_of
 from wsaios.ledger.location import is_service, ledger_url, locate
-from wsaios.ledger.ownership import Holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 
 

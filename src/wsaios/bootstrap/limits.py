@@ -3,7 +3,7 @@
 import msgspec
 
 from wsaios.config.file import Config
-from wsaios.kernel.blobs import MODEL_BYTES
+from wsaios.kernel.storage.blobs import MODEL_BYTES
 from wsaios.scheduler.service.submit import Limits
 
 

@@ -5,12 +5,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.remote.supply import Supply
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import LaneRegistered
 from wsaios.kernel.ports.workers import Sharing, WorkerView
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 # Copies bring their own transport, so nothing reads the name of the engine.
 COPY_LANE: Final = RemoteLane("celery", heartbeat_s=1.0, missed_heartbeats=5, adopt_s=5.0)

@@ -17,14 +17,14 @@ from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.engines.program import Children, run_program
 from wsaios.engines.program_output import ProgramOutput
-from wsaios.kernel.command_step import CLEAN_UP_S
 from wsaios.kernel.errors import CallerError, NotRunning, RunFailed, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.trace_context import continued
-from wsaios.kernel.run import STEP_BYTES, Published, Run
-from wsaios.kernel.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
+from wsaios.kernel.tasks.task import COMMAND_HANDLER, DEFAULT_TENANT, WORKFLOW_HANDLER
+from wsaios.kernel.workflows.command_step import CLEAN_UP_S
+from wsaios.kernel.workflows.run import STEP_BYTES, Published, Run
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
 from wsaios.scheduler.service.workflows.runs import WorkflowService
 

@@ -10,8 +10,8 @@ from wsaios.engines.invoke.failure_log import FailedTask, FailureLog
 from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, Flag, Outcome
-from wsaios.kernel.task_names import NAMED_IN_ARGUMENTS
+from wsaios.kernel.tasks.task import Failure, Flag, Outcome
+from wsaios.kernel.tasks.task_names import NAMED_IN_ARGUMENTS
 
 _FAILED_STATES: Final = frozenset({int(State.FAILED), int(State.LOST), int(State.EXPIRED)})
 _NOT_STARTED: Final = Failure("Expired", "the online call did not start within its model's online_wait_s")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from importlib.util import find_spec
 from typing import NoReturn
 
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.transport import SchedulerTransport, WorkerTransport
 from wsaios.kernel.errors import InvalidInput, MissingExtra

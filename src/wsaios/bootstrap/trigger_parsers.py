@@ -3,7 +3,7 @@
 from typing import Final
 from zoneinfo import ZoneInfo
 
-from wsaios.kernel.trigger import TriggerParsers
+from wsaios.kernel.workflows.trigger import TriggerParsers
 from wsaios.scheduler.expressions import Cel
 
 TRIGGER_PARSERS: Final = TriggerParsers(ZoneInfo, Cel())

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping
 
+from wsaios.kernel.costs.usage import Cap
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.kernel.usage import Cap
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec
 
 
 class UnpricedModels:

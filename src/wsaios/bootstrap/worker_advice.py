@@ -8,8 +8,8 @@ from wsaios.engines.remote.engine import RemoteEngine
 from wsaios.engines.remote.messages import Advice, Registration
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import MODEL, HandlerSpec
-from wsaios.kernel.trigger import TriggerView
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec
+from wsaios.kernel.workflows.trigger import TriggerView
 from wsaios.scheduler.runtime.loop import Loop
 
 _START_POLL_S: Final = 0.2

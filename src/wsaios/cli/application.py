@@ -8,39 +8,39 @@ from typing import Annotated, ClassVar, Final, NoReturn
 
 import typer
 
+from wsaios.cli.common.help import GroupedCommands, Groups, use_plain_help
 from wsaios.cli.exit_codes import UNEXPECTED
-from wsaios.cli.help import GroupedCommands, Groups, use_plain_help
 from wsaios.cli.terminal.streams import prepare
 
 COMMANDS: Final = {
     "batch": "batch.commands:batch",
     "compare": "compare.command:compare",
-    "task": "task:task",
+    "task": "task.commands:task",
     "workflow": "workflow.commands:workflow",
     "trigger": "trigger.commands:trigger",
     "goal": "goal.commands:goal",
     "state": "state:state",
     "rule": "goal.rules:rule",
-    "ledger": "ledger:ledger_app",
-    "work": "work:work",
-    "serve": "serve:serve",
-    "worker": "worker:worker",
-    "cluster": "cluster:cluster",
+    "ledger": "admin.ledger:ledger_app",
+    "work": "processes.work:work",
+    "serve": "processes.serve:serve",
+    "worker": "processes.worker:worker",
+    "cluster": "admin.cluster:cluster",
     "alert": "alert.commands:alert",
     "emit": "trigger.commands:emit",
     "config": "config.commands:config",
-    "limit": "limit:limit",
+    "limit": "admin.limit:limit",
     "model": "model:model",
     "plugin": "plugin.commands:plugin",
-    "usage": "usage:usage",
-    "policy": "policy:policy",
-    "key": "access:key",
-    "audit": "access:audit",
+    "usage": "admin.usage:usage",
+    "policy": "admin.policy:policy",
+    "key": "admin.access:key",
+    "audit": "admin.access:audit",
     "simulate": "simulate.command:simulate",
     "tune": "tune.command:tune",
     "loadtest": "loadtest.command:loadtest",
     "anomalies": "anomalies.command:anomalies",
-    "doctor": "doctor:doctor",
+    "doctor": "admin.doctor:doctor",
 }
 """Where in `wsaios.cli` each command or group of commands is defined."""
 _HELP: Final = """Run model calls, background tasks and workflows that pick up where they left off after a crash.

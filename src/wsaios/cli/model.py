@@ -5,8 +5,8 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, JsonOption
+from wsaios.cli.common.errors import reporting_errors
+from wsaios.cli.common.options import ConfigOption, JsonOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, table
 
 model = typer.Typer(name="model", help="List models, and download local ones.", no_args_is_help=True)

@@ -5,8 +5,8 @@ from typing import Annotated
 import msgspec
 import typer
 
-from wsaios.cli.connect import open_client
-from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines, table
 from wsaios.kernel.errors import InvalidInput
 

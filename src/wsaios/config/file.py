@@ -7,30 +7,30 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.config.access import AccessConfig, access_config
-from wsaios.config.alerts import AlertsConfig, alerts_config
-from wsaios.config.anomalies import AnomaliesConfig, anomalies_config
-from wsaios.config.celery_apps import CeleryApp, celery_config, with_app_lanes
-from wsaios.config.cluster import ClusterConfig, cluster_config
 from wsaios.config.convert import Parser, check_table, convert, key_path
-from wsaios.config.documents import read_document
-from wsaios.config.expressions import ExpressionsConfig
-from wsaios.config.kafka import KafkaConfig, kafka_config
-from wsaios.config.lanes import LaneConfig, lanes_config, with_file
-from wsaios.config.ledger import LedgerConfig
-from wsaios.config.model_prefixes import declared_model
-from wsaios.config.models import ModelConfig, PoolConfig
-from wsaios.config.mqtt import MqttConfig, mqtt_config
-from wsaios.config.payloads import PayloadsConfig
-from wsaios.config.plugins import PluginsConfig
-from wsaios.config.prices import Price, check_one_currency
-from wsaios.config.scheduling import PolicyConfig, limits_config, policy_config, rules_config
+from wsaios.config.files.documents import read_document
 from wsaios.config.secrets import add_settings
-from wsaios.config.traces import TracesConfig, traces_config
+from wsaios.config.sections.access import AccessConfig, access_config
+from wsaios.config.sections.alerts import AlertsConfig, alerts_config
+from wsaios.config.sections.anomalies import AnomaliesConfig, anomalies_config
+from wsaios.config.sections.celery_apps import CeleryApp, celery_config, with_app_lanes
+from wsaios.config.sections.cluster import ClusterConfig, cluster_config
+from wsaios.config.sections.expressions import ExpressionsConfig
+from wsaios.config.sections.kafka import KafkaConfig, kafka_config
+from wsaios.config.sections.lanes import LaneConfig, lanes_config, with_file
+from wsaios.config.sections.ledger import LedgerConfig
+from wsaios.config.sections.model_prefixes import declared_model
+from wsaios.config.sections.models import ModelConfig, PoolConfig
+from wsaios.config.sections.mqtt import MqttConfig, mqtt_config
+from wsaios.config.sections.payloads import PayloadsConfig
+from wsaios.config.sections.plugins import PluginsConfig
+from wsaios.config.sections.prices import Price, check_one_currency
+from wsaios.config.sections.scheduling import PolicyConfig, limits_config, policy_config, rules_config
+from wsaios.config.sections.traces import TracesConfig, traces_config
 from wsaios.definitions.calls import check_name
+from wsaios.kernel.costs.quota import ConfiguredQuota, units_of
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.kernel.limit import Limit
-from wsaios.kernel.quota import ConfiguredQuota, units_of
+from wsaios.kernel.tasks.limit import Limit
 
 FILE_NAME: Final = "wsaios.toml"
 

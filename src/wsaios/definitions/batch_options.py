@@ -16,12 +16,12 @@ from wsaios.definitions.labels import check_labels
 from wsaios.definitions.model_inputs import check_params, check_text
 from wsaios.definitions.provider_batch_options import time_limit_s
 from wsaios.definitions.template import Template
-from wsaios.kernel.batch_definition import BatchDefinition, OnStop
+from wsaios.kernel.batches.batch_definition import BatchDefinition, OnStop
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.costs.usage import BILLION
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import ANY_VALUE, option
-from wsaios.kernel.usage import BILLION
 
 Check = Callable[[str, Any], object]
 """Takes an option's name and value, and returns the value in its standard form. Raises `InvalidInput`."""

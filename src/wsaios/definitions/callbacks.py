@@ -8,10 +8,10 @@ import msgspec
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed
-from wsaios.kernel.run import Run, RunState
+from wsaios.kernel.reports.views import moment
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, NewTask
-from wsaios.kernel.views import moment
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, Batch, Failure, NewTask
+from wsaios.kernel.workflows.run import Run, RunState
 
 Ended = Closed | Batch | Run
 MAX_RESULT_BYTES: Final = 16 << 10

@@ -9,8 +9,8 @@ from wsaios.definitions.labels import find_label, spelling_of
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
-from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec, kind_of
 
 WHOLE_REQUEST: Final = "does not apply to whole requests, whose responses name their model and never compare equal"
 

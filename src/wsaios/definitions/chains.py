@@ -12,8 +12,8 @@ from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS
 from wsaios.definitions.rendering import RESULT
 from wsaios.definitions.template import path_from, template_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
-from wsaios.kernel.task import HandlerSpec, kind_of
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.tasks.task import HandlerSpec, kind_of
 
 _TYPES: Final[dict[type, str]] = {str: "string", dict: "object", list: "array"}
 _MAX_DEPTH: Final = 4

@@ -7,9 +7,9 @@ from wsaios.definitions.labels import is_multi_label, labels_in
 from wsaios.definitions.model_inputs import model_input
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.model_kinds import LANGUAGE_MODEL
+from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec
 
 _PARAMS: Final = ("logprobs", "top_logprobs")
 """The parameters that ask for the probabilities, which come with every answer."""

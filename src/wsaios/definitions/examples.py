@@ -8,11 +8,11 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.labels import check_labels
-from wsaios.kernel.batch_definition import EXAMPLES
+from wsaios.kernel.batches.batch_definition import EXAMPLES
 from wsaios.kernel.codec.text import listed, storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.task import ModelSpec
+from wsaios.kernel.tasks.task import ModelSpec
 
 Example = tuple[str, str | list[str]]
 """A prompt and its label or, with `multi_label`, its list of labels."""

@@ -10,9 +10,9 @@ import msgspec
 
 from wsaios.definitions.calls import CALL_DEFAULTS, TaskBuilder, check_name, set_option
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.intake import IntakeTask
-from wsaios.kernel.signature import check_names
-from wsaios.kernel.task import HandlerSpec, NewTask, effective_order_key
+from wsaios.kernel.tasks.intake import IntakeTask
+from wsaios.kernel.tasks.signature import check_names
+from wsaios.kernel.tasks.task import HandlerSpec, NewTask, effective_order_key
 
 _TRACKED_OPTIONS: Final = (*CALL_DEFAULTS, "run_at")
 _NAMES: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])

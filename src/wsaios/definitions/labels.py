@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 
 from wsaios.definitions.template import decoded
-from wsaios.kernel.batch_definition import LABELS, label_schema
+from wsaios.kernel.batches.batch_definition import LABELS, label_schema
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import HandlerSpec, LaneKind
+from wsaios.kernel.tasks.task import HandlerSpec, LaneKind
 
 _RUNS: Final = {"async": "coroutines", "thread": "plain functions", "process": "importable functions in processes"}
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.blobs import JSON, MARK, MEDIA_TYPE, Blob
+from wsaios.kernel.storage.blobs import JSON, MARK, MEDIA_TYPE, Blob
 
 _DATA_URL: Final = re.compile(rf"data:({MEDIA_TYPE});base64,")
 _MIN_BYTES: Final = 1 << 10

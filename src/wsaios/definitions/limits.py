@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from wsaios.definitions.calls import check_integer, check_name, mapping_of, seconds, unit_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import (
+from wsaios.kernel.tasks.limit import (
     EACH,
     MAX_AMOUNT,
     MILLION,
@@ -18,7 +18,7 @@ from wsaios.kernel.limit import (
     Limit,
     Rate,
 )
-from wsaios.kernel.task import PRIORITY_CLASSES
+from wsaios.kernel.tasks.task import PRIORITY_CLASSES
 
 MAX_TASKS: Final = 1_000_000
 _SHORTEST_S: Final = 0.001

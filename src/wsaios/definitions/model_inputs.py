@@ -6,10 +6,10 @@ from typing import Any, Final
 from wsaios.definitions.examples import examples_instruction
 from wsaios.definitions.json_schema import check_schema, with_instruction
 from wsaios.definitions.labels import ONLY_ONE_LABEL, is_multi_label, labels_in
-from wsaios.kernel.batch_definition import EXAMPLES
+from wsaios.kernel.batches.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import ModelKind
+from wsaios.kernel.models.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ModelInput
 
 TOKEN_LIMITS: Final = ("max_tokens", "max_completion_tokens")

@@ -6,10 +6,10 @@ from typing import Any, Final
 
 from wsaios.definitions.calls import seconds
 from wsaios.definitions.decision_models import max_labels_of
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import ANY_VALUE, option
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec
 
 ANSWER_LIMITS: Final = ("max_tokens", "max_completion_tokens")
 """The parameters that limit the length of an answer."""

@@ -5,8 +5,8 @@ from typing import Final
 
 from wsaios.definitions.calls import check_integer, check_name, seconds
 from wsaios.kernel.errors import Forbidden, InvalidInput
-from wsaios.kernel.limit import EACH
 from wsaios.kernel.ports.engine import Attempt
+from wsaios.kernel.tasks.limit import EACH
 
 _MAX_COST: Final = 1e9
 _MAX_TOKENS: Final = 10**18

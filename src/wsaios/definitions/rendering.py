@@ -14,12 +14,12 @@ from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.cascade_options import WHOLE_REQUEST
 from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, model_input
 from wsaios.definitions.template import Template, path_from, template_of, value_of
-from wsaios.kernel.batch_definition import RESULT_SEPARATOR, BatchDefinition, apply_options
-from wsaios.kernel.classifier import EARLIER_LAYERS
+from wsaios.kernel.batches.batch_definition import RESULT_SEPARATOR, BatchDefinition, apply_options
+from wsaios.kernel.batches.classifier import EARLIER_LAYERS
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind
-from wsaios.kernel.task import MODEL, HandlerSpec, kind_of
-from wsaios.kernel.views import PARTIAL_TEXT, with_ocr_warning
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind
+from wsaios.kernel.reports.views import PARTIAL_TEXT, with_ocr_warning
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec, kind_of
 
 RESULT: Final = "result"
 """The name under which the template of a later stage finds the previous answer."""

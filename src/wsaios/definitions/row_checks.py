@@ -15,11 +15,11 @@ from wsaios.definitions.model_inputs import model_input
 from wsaios.definitions.provider_batch_options import check_url
 from wsaios.definitions.rendering import ARGUMENTS, render_row, stage_columns, why_unreadable
 from wsaios.definitions.template import value_of
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.signature import check_names
+from wsaios.kernel.tasks.signature import check_names
 
 
 class RowCheck:

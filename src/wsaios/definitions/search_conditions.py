@@ -12,7 +12,7 @@ import msgspec
 
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import MAX_PAYLOAD_BYTES, Failure
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES, Failure
 
 _WRITER: Final = JsonWriter(MAX_PAYLOAD_BYTES, "search for a shorter value")
 decode_fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode

@@ -11,7 +11,7 @@ import msgspec
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.codec.text import closest_column_hint, listed
 from wsaios.kernel.errors import InvalidInput, MissingColumn
-from wsaios.kernel.views import BLANK_PROMPT, NULL_IN_PROMPT
+from wsaios.kernel.reports.views import BLANK_PROMPT, NULL_IN_PROMPT
 
 MAX_PROMPT_CHARS: Final = 64 << 20
 _MAX_PATH_CHARS: Final = 2000

@@ -34,8 +34,8 @@ from wsaios.engines.invoke.blocking import is_on_event_loop
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.errors import InvalidInput, UnknownTask
 from wsaios.ledger.postgres.driver.address import SCHEMA, address_of
-from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.transaction import submit_in
+from wsaios.sdk.client.client import Client
+from wsaios.sdk.client.transaction import submit_in
 
 _TASK_OPTIONS: Final = tuple(name for name in ATTEMPT_OPTIONS if name != "concurrency_limit")
 _OPTIONS: Final = ("ledger", "database", "keep_slot", *_TASK_OPTIONS)

@@ -18,8 +18,8 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ledger.postgres.driver.address import address_of, is_postgres
 from wsaios.ledger.postgres.driver.options import parse_query
-from wsaios.sdk.remote.client import Client
-from wsaios.sdk.remote.redirection import ledger_in_use
+from wsaios.sdk.client.client import Client
+from wsaios.sdk.client.redirection import ledger_in_use
 
 _NOT_FOR_LIBPQ: Final = frozenset(
     {"isolation_level", "pool", "server_side_binding", "prepare_threshold", "cursor_factory", "context", "assume_role"}

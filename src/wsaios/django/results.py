@@ -15,9 +15,9 @@ from django.utils import timezone
 from wsaios.django.task import Task
 from wsaios.django.tasks_api import InvalidTask, base
 from wsaios.kernel.errors import TaskFailed
-from wsaios.kernel.task import Failure
-from wsaios.kernel.task_names import DJANGO_ASYNC_HANDLER, DJANGO_HANDLER
-from wsaios.kernel.views import Status, Transition
+from wsaios.kernel.reports.views import Status, Transition
+from wsaios.kernel.tasks.task import Failure
+from wsaios.kernel.tasks.task_names import DJANGO_ASYNC_HANDLER, DJANGO_HANDLER
 
 HANDLER: Final = DJANGO_HANDLER
 ASYNC_HANDLER: Final = DJANGO_ASYNC_HANDLER

@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import Final
 
-from wsaios.kernel.limit import MILLION
+from wsaios.kernel.tasks.limit import MILLION
 
 GPU: Final = "gpu"
 MAX_GPUS: Final = 1024

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from wsaios.kernel.command_step import KEPT_BYTES, tail_of
+from wsaios.kernel.workflows.command_step import KEPT_BYTES, tail_of
 from wsaios.system import processes, shell, sockets
 
 _SHOWN_CHARS: Final = 1000

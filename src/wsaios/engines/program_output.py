@@ -9,8 +9,8 @@ import msgspec
 from wsaios.config.secrets import without_secrets
 from wsaios.engines.invoke.call_log import LoggingCall, add_output
 from wsaios.engines.program import Finished
-from wsaios.kernel.command_step import KEPT_BYTES, WHOLE_STDOUT
-from wsaios.kernel.task_log import MAX_LINES
+from wsaios.kernel.tasks.task_log import MAX_LINES
+from wsaios.kernel.workflows.command_step import KEPT_BYTES, WHOLE_STDOUT
 
 _STREAMS: Final = {1: "stdout", 2: "stderr"}
 _FLUSH_S: Final = 0.25

@@ -9,9 +9,9 @@ from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Any
 
-from wsaios.config.models import Api, ModelConfig
-from wsaios.engines.invoke.code_digest import code_digest, source_digests
-from wsaios.engines.invoke.handler_import import import_function
+from wsaios.config.sections.models import Api, ModelConfig
+from wsaios.engines.invoke.code.code_digest import code_digest, source_digests
+from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.inference.backend import Backend, Instance, Revision
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.worker.model import WorkerModel

@@ -6,14 +6,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.backend import Instance, Revision
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.custom_backend import CustomBackend
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.models import open_model
 from wsaios.inference.weights import BUILT_IN, MINILM
-from wsaios.kernel.batch_definition import EXAMPLES
+from wsaios.kernel.batches.batch_definition import EXAMPLES
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 _REVISION: Final = "93d55583ec4c572c8a2df2c035b9b600f72fdf9ceb65839be815cc8c7fde87f1"

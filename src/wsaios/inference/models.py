@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from wsaios.config.models import LOCAL_FORM, TRANSFORMERS, ModelConfig
+from wsaios.config.sections.models import LOCAL_FORM, TRANSFORMERS, ModelConfig
 from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.weights import BUILT_IN, MINILM_EXTRA, minilm_folder, pull_command

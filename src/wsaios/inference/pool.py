@@ -6,12 +6,12 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from functools import partial
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.backend import Instance
 from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.kernel.errors import ModelUnavailable
-from wsaios.kernel.model_kinds import LANGUAGE_MODEL, ModelKind
+from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 Create = Callable[[int], Awaitable[Instance]]

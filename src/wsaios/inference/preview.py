@@ -4,8 +4,8 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Final
 
-from wsaios.kernel.live_text import TextPiece
-from wsaios.kernel.thinking import CLOSING_TAG, OPENING_TAG, ThinkingSplitter
+from wsaios.kernel.models.thinking import CLOSING_TAG, OPENING_TAG, ThinkingSplitter
+from wsaios.kernel.tasks.live_text import TextPiece
 
 _CLOSING_LINE: Final = f"\n{CLOSING_TAG}\n"
 

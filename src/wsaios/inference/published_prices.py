@@ -10,10 +10,10 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from wsaios.config.provider_hosts import cloud_of
+from wsaios.config.addresses.provider_hosts import cloud_of
 from wsaios.inference.formats.model_rules import plain_name, undated_name
-from wsaios.kernel.prices import PriceList, PricePeriod, Rates
-from wsaios.kernel.usage import USD
+from wsaios.kernel.costs.prices import PriceList, PricePeriod, Rates
+from wsaios.kernel.costs.usage import USD
 
 if TYPE_CHECKING:
     from genai_prices.types import ModelInfo, ModelPrice, Provider

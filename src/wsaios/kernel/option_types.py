@@ -7,11 +7,11 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Literal, TypedDict
 
-from wsaios.kernel.batch_definition import OnStop
-from wsaios.kernel.limit import Learn, Rate
-from wsaios.kernel.stage import Stage
-from wsaios.kernel.task import Delivery
-from wsaios.kernel.trigger import CatchUp, Overlap
+from wsaios.kernel.batches.batch_definition import OnStop
+from wsaios.kernel.tasks.limit import Learn, Rate
+from wsaios.kernel.tasks.stage import Stage
+from wsaios.kernel.tasks.task import Delivery
+from wsaios.kernel.workflows.trigger import CatchUp, Overlap
 
 StageOption = str | Stage | Mapping[str, Any]
 

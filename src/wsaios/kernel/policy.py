@@ -8,7 +8,7 @@ from typing import Final, Literal, NamedTuple, Protocol
 
 import msgspec
 
-from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN, clamp_priority
+from wsaios.kernel.tasks.task import PRIORITY_MAX, PRIORITY_MIN, clamp_priority
 
 S: Final = 1_000_000
 PRIORITIES: Final = PRIORITY_MAX - PRIORITY_MIN

@@ -8,13 +8,13 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.kernel.codec.vectors import MARK, MIN_BYTES, packed, unpacked
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Payload, Query
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import Codec
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Codec
 
 STATEMENT_BYTES: Final = 64 << 20
 """The most bytes of arguments, results or checkpoints in one statement. Neither database accepts more than 1 GB."""

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.usage import DAY_US
+from wsaios.kernel.costs.usage import DAY_US
 from wsaios.ledger.prepared import ANY_AGE_US
 
 MIN_KEPT_ROWS: Final = 1000

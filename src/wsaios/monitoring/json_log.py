@@ -11,7 +11,7 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.engines.local.log_fields import log_fields
 from wsaios.engines.local.process.loggers import prints
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 
 _STANDARD: Final = {"message", "asctime", "color_message", *logging.makeLogRecord({}).__dict__}
 _ALWAYS: Final = dict.fromkeys(("trace_id", "span_id", "task", "tenant"))

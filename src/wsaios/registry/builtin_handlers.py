@@ -8,7 +8,7 @@ from wsaios.bootstrap.lanes import CALLBACK_LANE
 from wsaios.bootstrap.settings import Settings, callback_keys, private_hosts
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import API_HANDLER, CALLBACK_HANDLER
+from wsaios.kernel.tasks.task import API_HANDLER, CALLBACK_HANDLER
 from wsaios.registry.registry import Registry
 
 

@@ -11,8 +11,8 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from wsaios.config.models import ModelConfig
 from wsaios.config.redaction import redacted
+from wsaios.config.sections.models import ModelConfig
 from wsaios.registry.registry import Registry
 
 _BARE_KEY: Final = re.compile(r"[A-Za-z0-9_-]+")

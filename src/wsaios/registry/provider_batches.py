@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.inference.serving.answer_checks import still_fits
-from wsaios.kernel.blobs import RAISE_LIMIT
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.storage.blobs import RAISE_LIMIT
 from wsaios.scheduler.runtime.provider_lane import JobRunner
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.task import LaneSpec, Processes
+from wsaios.kernel.tasks.task import LaneSpec, Processes
 from wsaios.ledger.location import is_service, ledger_url, locate
 from wsaios.system import features, shell
 

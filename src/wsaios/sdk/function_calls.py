@@ -6,8 +6,14 @@ from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, Unpack,
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.engines.invoke.registered import Registered, add_registration, handler_of, name_of, registrations_of
-from wsaios.engines.invoke.sent_arguments import may_change, warn_of_changes
+from wsaios.engines.invoke.signatures.registered import (
+    Registered,
+    add_registration,
+    handler_of,
+    name_of,
+    registrations_of,
+)
+from wsaios.engines.invoke.signatures.sent_arguments import may_change, warn_of_changes
 from wsaios.engines.invoke.unawaited import watch
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.option_types import SubmitOptions

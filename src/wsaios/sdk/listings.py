@@ -6,7 +6,7 @@ from typing import TypedDict
 
 from wsaios.definitions.calls import period_us
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.search_page import SearchPage, View
+from wsaios.kernel.reports.search_page import SearchPage, View
 from wsaios.kernel.states import state_by_name
 from wsaios.scheduler import requests
 from wsaios.sdk.identifiers import number_of

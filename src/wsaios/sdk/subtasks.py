@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.kernel.accounts import LINEAGE
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.costs.accounts import LINEAGE
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.scheduler.service.accounts import CallOf
 from wsaios.sdk.identifiers import Rows
 

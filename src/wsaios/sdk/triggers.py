@@ -17,8 +17,8 @@ from wsaios.definitions.triggers.validate import compile_trigger
 from wsaios.engines.invoke.unawaited import watched
 from wsaios.kernel.errors import InvalidInput, NotRunning, Unacknowledged
 from wsaios.kernel.option_types import CronOptions, TriggerOptions
-from wsaios.kernel.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.workflows.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.scheduler import requests
 
 F = TypeVar("F", bound=Callable[..., Any])

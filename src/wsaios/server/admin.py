@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.ledger.location import is_service, ledger_url
 from wsaios.scheduler.requests import Responder
+from wsaios.sdk.client.client import AsyncClient
 from wsaios.sdk.embedded.responder import SchedulerResponder
-from wsaios.sdk.remote.client import AsyncClient
 from wsaios.server.access.identity import Identity, Role
 from wsaios.system import processes
 

@@ -13,7 +13,7 @@ from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import MissingExtra
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 from wsaios.scheduler.api.text_readers import TextReaders
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting

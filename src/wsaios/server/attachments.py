@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, Final
 
-from wsaios.batches.plan.attachments import Attachments
+from wsaios.batches.plan.options.attachments import Attachments
 from wsaios.kernel.errors import InvalidInput
 
 MAX_EXPANDED_BYTES: Final = 512 << 20

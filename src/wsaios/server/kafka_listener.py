@@ -5,9 +5,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 from wsaios.config.convert import key_path
-from wsaios.config.kafka import KafkaConfig, check_batch_options
+from wsaios.config.sections.kafka import KafkaConfig, check_batch_options
 from wsaios.kernel.errors import MissingExtra
-from wsaios.kernel.sources import SOURCE_PROBLEMS
+from wsaios.kernel.monitoring.sources import SOURCE_PROBLEMS
 from wsaios.monitoring.metrics.exposition import kafka_metrics
 from wsaios.scheduler.api.records import Records
 from wsaios.sdk.embedded.scheduler import view_of

@@ -1,13 +1,13 @@
 """Prepare a scheduler's models for online calls."""
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.backend import BATCH_SIZE
 from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import downloaded
 from wsaios.inference.serving.registry import Models, declaration
 from wsaios.inference.weights import BUILT_IN, MINILM
-from wsaios.kernel.model_kinds import KIND_OF_API, LANGUAGE_MODEL
-from wsaios.kernel.task import MODEL, kind_of
+from wsaios.kernel.models.model_kinds import KIND_OF_API, LANGUAGE_MODEL
+from wsaios.kernel.tasks.task import MODEL, kind_of
 from wsaios.registry.registry import Registry
 
 

@@ -3,7 +3,7 @@
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
-from wsaios.config.mqtt import MqttConfig
+from wsaios.config.sections.mqtt import MqttConfig
 from wsaios.kernel.errors import MissingExtra
 from wsaios.monitoring.metrics.exposition import mqtt_metrics
 from wsaios.sdk.embedded.scheduler import view_of

@@ -9,7 +9,7 @@ from uuid import uuid4
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import Batch as BatchRow
+from wsaios.kernel.tasks.task import Batch as BatchRow
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.streams import CompletionStream
 from wsaios.scheduler.requests import (

@@ -7,11 +7,11 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.batches.plan.callee import PROMPT_OPTIONS
-from wsaios.batches.plan.on_workers import refuse_untyped
+from wsaios.batches.plan.calling.callee import PROMPT_OPTIONS
+from wsaios.batches.plan.calling.on_workers import refuse_untyped
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.batches.plan.planner import prepare
-from wsaios.batches.plan.request import BatchRequest
-from wsaios.batches.plan.supplied import Supplied
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import InputEntry, entries, text_column, wanted_columns
 from wsaios.batches.rows.stored_rows import definition_options, stored_rows
@@ -19,11 +19,11 @@ from wsaios.config.file import Config
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import OPTIONS, check_options
 from wsaios.definitions.template import Template
-from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
-from wsaios.kernel.model_kinds import LANGUAGE_MODEL
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
+from wsaios.kernel.storage.blobs import Blob
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.registry.handler_info import function_stand_in, model_stand_in
 from wsaios.registry.registry import Registry
 from wsaios.sdk.embedded.view import SchedulerView

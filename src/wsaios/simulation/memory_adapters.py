@@ -26,7 +26,7 @@ from wsaios.kernel.ports.ledger import (
     RecoveryState,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Outcome, Shard, Task
+from wsaios.kernel.tasks.task import Outcome, Shard, Task
 from wsaios.simulation.trace import S
 
 _READY: Final = int(State.READY)

@@ -10,13 +10,13 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import EACH, MANY, Limit
 from wsaios.kernel.message import option
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
-from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import EACH, MANY, Limit
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import NO_OPTIONS, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.dispatch.limits import LIMITS
 from wsaios.simulation.memory_adapters import NEVER_US, ReplayEngine, ReplayLedger

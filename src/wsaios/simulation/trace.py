@@ -7,9 +7,9 @@ from typing import Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import Ordering
-from wsaios.kernel.task import DEFAULT_TENANT, Options
+from wsaios.kernel.tasks.limit import Limit
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, Options
 
 S: Final = 1_000_000
 LONGEST_S: Final = 1e9

@@ -5,14 +5,14 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.limit import EACH, SCOPES, Limit
 from wsaios.kernel.message import joined, option
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.ledger import FactOf, Reads, TaskView
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Entry
+from wsaios.kernel.tasks.limit import EACH, SCOPES, Limit
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, PRIORITY_CLASSES, Entry
 from wsaios.scheduler.core.dispatch.limits import LIMITS
-from wsaios.scheduler.core.dispatch.reorder import ORDER
+from wsaios.scheduler.core.dispatch.priorities.reorder import ORDER
 from wsaios.scheduler.core.state.task_table import PASSED_ON
 from wsaios.simulation.trace import Trace, TraceJob
 

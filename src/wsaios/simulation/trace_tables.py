@@ -7,7 +7,7 @@ from typing import Final
 
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.task import DEFAULT_TENANT, PRIORITY_MAX, PRIORITY_MIN
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, PRIORITY_MAX, PRIORITY_MIN
 from wsaios.simulation.trace import Trace, TraceJob, TraceOptions, span_us
 from wsaios.simulation.trace_times import TraceTimes, is_dated
 from wsaios.tables.formats.numbers import plain_number

@@ -7,7 +7,7 @@ import asyncio
 import sys
 
 from wsaios import AsyncClient, Scheduler, Settings
-from wsaios.kernel.task import CALLBACK_HANDLER
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER
 
 TASKS = 60
 

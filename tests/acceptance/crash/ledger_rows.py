@@ -9,7 +9,7 @@ import apsw
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body
+from wsaios.kernel.tasks.task import Body
 
 Entry = tuple[State, int, int, str | None]
 """A line of a history: state, time in µs, fence, reason."""

@@ -14,7 +14,7 @@ from wsaios import Context
 from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.ports.ledger import Commit, Committed
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Effective, Task
+from wsaios.kernel.tasks.task import Effective, Task
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.scheduler.components.executor.executor import Executor

@@ -8,11 +8,11 @@ import pytest
 
 from tests.acceptance.agents.guide_app import follow_script
 from tests.acceptance.model_service import model_service
-from tests.integration.sdk.clients.helpers import approvals_of, async_client
+from tests.integration.sdk.agents.helpers import approvals_of, async_client
 from tests.polling import TIMEOUT_S
 from wsaios import Context, Scheduler, errors
 from wsaios.clients import durable, step
-from wsaios.sdk.clients import matching
+from wsaios.sdk.agents import matching
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 

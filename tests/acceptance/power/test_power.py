@@ -12,7 +12,7 @@ from tests.acceptance.power.disk import PowerVfs
 from wsaios.kernel.errors import LedgerUnavailable, WsaiosError
 from wsaios.kernel.ports.ledger import Commit, Payload
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Outcome, Shard, Task
+from wsaios.kernel.tasks.task import Body, Outcome, Shard, Task
 from wsaios.ledger.sqlite import SqliteLedger, connection
 from wsaios.ledger.sqlite.connection import Synchronous
 

@@ -29,9 +29,9 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.filters import BatchFilter
 from wsaios.kernel.ports.ledger import FactsOf
-from wsaios.kernel.provider_batch import JOBS
+from wsaios.kernel.providers.provider_batch import JOBS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState
+from wsaios.kernel.tasks.task import BatchState
 from wsaios.sdk.admin.maintenance import backup, prune, reading_of, restore
 
 STEPS = 8

@@ -14,7 +14,7 @@ from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler, Settings
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.states import State
-from wsaios.sdk.embedded.ownership import Ownership
+from wsaios.sdk.embedded.leadership import Ownership
 
 PROGRAM = (sys.executable, "-m", "tests.acceptance.shutdown.ending_program")
 

@@ -10,7 +10,7 @@ import pytest
 from tests.forking import forked
 from tests.integration.transport.clients.owners import environment
 from wsaios import Client
-from wsaios.kernel.trigger import TriggerView
+from wsaios.kernel.workflows.trigger import TriggerView
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ports.ledger import RunsBefore, StepsOf
-from wsaios.kernel.run import WHOLE
+from wsaios.kernel.workflows.run import WHOLE
 
 pytestmark = pytest.mark.slow
 

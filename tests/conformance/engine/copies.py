@@ -3,7 +3,7 @@
 from tests.conformance.engine.remote import RemoteRig
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.multiplex import Multiplexer, split_lane, with_lane
-from wsaios.sdk.copies.relay import Relay
+from wsaios.sdk.app_workers.relay import Relay
 
 
 class StandbyEnd:

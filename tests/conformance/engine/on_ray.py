@@ -11,14 +11,14 @@ from tests.conformance.engine.local import LocalRig
 from tests.conformance.engine.remote import JoiningRouter, engine_without_scheduler, no_load
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US
 from tests.servers.ray import served_ray
-from wsaios.config.lanes import RemoteLane
-from wsaios.config.ray_lane import RayLane
+from wsaios.config.sections.lanes import RemoteLane
+from wsaios.config.sections.ray_lane import RayLane
 from wsaios.engines.local import LocalEngine
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.ray.transport import RayTransport
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.worker import Worker
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 SETTINGS = {"heartbeat_s": 0.05, "missed_heartbeats": 10_000}
 

@@ -9,14 +9,14 @@ import secrets
 from tests.conformance.engine.local import LocalRig
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, TIMEOUT_S
 from wsaios.bootstrap.transports import transports_of
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.engine import Ownership, RemoteEngine
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.worker import Worker
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 
 class Wire:

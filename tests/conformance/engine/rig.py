@@ -31,7 +31,7 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
     Yielded,
 )
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 TIMEOUT_S: Final = 60.0
 NOW_US: Final = 1_767_225_600_000_000

@@ -14,7 +14,7 @@ from tests.doubles.faults import FaultPlan
 from tests.doubles.port import SimPort
 from tests.doubles.script import ScriptedOutcome
 from wsaios.kernel.ports.engine import Attempt, Verdict, Work
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 PIPE_FAULTS = FaultPlan(lose_submit=0.3, lose_report=0.3, duplicate=0.4, delay=0.4, reorder=0.8)
 BAD_ROW = Failure("ValueError", "a bad row", "traceback")

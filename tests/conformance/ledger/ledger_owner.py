@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, Payload, Query, QueryResult, RecoveryState
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
+from wsaios.kernel.tasks.task import Batch, Body, Failure, Outcome, Shard, Task
 
 NOW_US = 1_767_225_600_000_000
 

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from tests.conformance.ledger.ledger_owner import NOW_US, batch, outcome, shard, task
-from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.kernel.ports.ledger import EntriesOfRequests, EntriesOfRows, LastOccurrences
 
 WHOLE = Completion("stop", output_tokens=3, thinking="\0é")

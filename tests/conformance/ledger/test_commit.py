@@ -28,7 +28,7 @@ from wsaios.kernel.ports.ledger import (
     StageAdvance,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Options
+from wsaios.kernel.tasks.task import Body, Options
 
 ALL = LiveAfter(0, (1 << 63) - 1, 1000)
 STRANGE = '\0client \N{SNOWMAN} \U0001f600 "quote" back\\slash\n\x7f\u2028'

@@ -36,7 +36,7 @@ from wsaios.kernel.ports.ledger import (
     StageAdvance,
 )
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Outcome, Task
+from wsaios.kernel.tasks.task import Outcome, Task
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
 

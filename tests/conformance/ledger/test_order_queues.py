@@ -3,10 +3,10 @@
 import pytest
 
 from tests.conformance.ledger.ledger_owner import body, ids, task
-from wsaios.kernel.order_keys import QUEUES, Turn
 from wsaios.kernel.ports.ledger import FirstInQueues
-from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.order_keys import QUEUES, Turn
 
 MISSING = "1 tasks are missing from the queue of their order key, or are wrongly in it"
 WRONG_TURN = "1 tasks have the turn under their order key too early, or will never get it"

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, task
-from wsaios.kernel.usage import DAY_US
+from wsaios.kernel.costs.usage import DAY_US
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.sqlite.pruning import Pruner
 

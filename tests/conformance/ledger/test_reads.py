@@ -13,12 +13,12 @@ from tests.conformance.ledger.ledger_owner import (
     stored,
     task,
 )
-from wsaios.kernel.durable import FUNCTIONS, SIGNALS, STEPS, prefix_of, step_key
 from wsaios.kernel.errors import NotRunning
+from wsaios.kernel.functions.durable import FUNCTIONS, SIGNALS, STEPS, prefix_of, step_key
 from wsaios.kernel.ports.ledger import PausedKeys, Payload, TaskView
-from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task_log import AttemptLog, storing
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task_log import AttemptLog, storing
 
 FIRST = (1 << 22) + 5
 

@@ -2,7 +2,7 @@
 
 from tests.conformance.ledger.ledger_owner import NOW_US
 from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey, RecordsUnder
-from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.storage.record import Record, RecordChange
 
 
 def found(owner, query):

@@ -17,9 +17,9 @@ from wsaios.kernel.ports.ledger import (
     StepsOf,
     StepsOfRuns,
 )
-from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
+from wsaios.kernel.workflows.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 
 VERSION = "a" * 64
 DEFINITION = StoredDefinition(VERSION, "reports", NOW_US, b'{"name":"reports","steps":[]}\x00\xff')

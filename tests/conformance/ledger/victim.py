@@ -9,14 +9,14 @@ import sys
 import msgspec
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, arguments, batch, outcome, shard, task
-from wsaios.kernel.answer_index import IndexEntry
-from wsaios.kernel.intake import IntakeKind, IntakeTask
+from wsaios.kernel.batches.answer_index import IndexEntry
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload, StageAdvance
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.intake import IntakeKind, IntakeTask
+from wsaios.kernel.tasks.task import NewTask
+from wsaios.kernel.workflows.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.ledger.failpoint_exit import from_environment
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.address import is_postgres

@@ -12,13 +12,13 @@ from typer.testing import CliRunner
 
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, ModelOutput, Scheduler, Settings
-from wsaios.cli import task_list
 from wsaios.cli.root import app
-from wsaios.kernel.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, recent_key
+from wsaios.cli.task import listing as task_list
+from wsaios.kernel.costs.usage import Cap
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, recent_key
 from wsaios.kernel.ids import encode
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.usage import Cap
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.attention.clean_ups import count_clean_ups
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

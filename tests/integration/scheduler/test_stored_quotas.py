@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 from tests.polling import eventually
 from wsaios import AsyncClient, Client, Context, Scheduler
 from wsaios.cli.root import app
+from wsaios.kernel.costs.usage import period_of
 from wsaios.kernel.errors import Forbidden, InvalidInput
-from wsaios.kernel.usage import period_of
 
 
 def scheduler_on(url):

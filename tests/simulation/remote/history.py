@@ -17,7 +17,7 @@ from wsaios.engines.remote.capacity import ISOLATING_DEATHS
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.events import Act, Scope, Submit
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 TURNS = 60
 _LEADER = ("kill_leader", "stop_leader", "pause_leader", "fail_commit")

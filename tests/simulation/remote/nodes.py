@@ -11,13 +11,13 @@ from tests.simulation.remote.broker import SchedulerEnd, WorkerEnd
 from tests.simulation.remote.virtual_time import VirtualThread
 from wsaios import Context
 from wsaios.bootstrap import remote_lanes
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import Fenced
 from wsaios.kernel.policy import Ordering
-from wsaios.kernel.task import HandlerSpec, LaneSpec, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, Options
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.runtime import loop as loop_module
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from wsaios.batches.plan.options.request import BatchRequest, request_of
+from wsaios.batches.plan.options.text_forms import parse_params, parse_price
 from wsaios.batches.plan.planner import BatchPlan, prepare
-from wsaios.batches.plan.request import BatchRequest, request_of
-from wsaios.batches.plan.text_forms import parse_params, parse_price
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.batches.run.summary import Summary
 

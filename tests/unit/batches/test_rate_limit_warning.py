@@ -3,10 +3,10 @@
 import pytest
 
 from wsaios.batches.hosts.rate_limit_warning import RateLimitWarning
-from wsaios.kernel.batch_progress import BatchProgress
+from wsaios.kernel.costs.usage import Spend
+from wsaios.kernel.reports.batch_progress import BatchProgress
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.tasks.task import Batch, BatchState
 from wsaios.scheduler.service.inspection.batch_views import batch_view
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import typer
 
-from wsaios.cli.errors import STATUSES, reporting_errors, status_of
+from wsaios.cli.common.errors import STATUSES, reporting_errors, status_of
 from wsaios.kernel import errors
 
 

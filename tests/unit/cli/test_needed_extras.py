@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from wsaios.cli.needed_extras import Needs, naming_missing_extras
+from wsaios.cli.common.needed_extras import Needs, naming_missing_extras
 from wsaios.kernel.errors import MissingExtra
 
 ABSENT = ("asyncpg", "cel", "fastapi", "grpc", "jsonschema_rs", "paho", "pyarrow", "pypdf", "tokenizers", "watchfiles")

@@ -38,7 +38,7 @@ def test_a_batch_loads_no_other_command_and_still_closes_its_handlers_files(tmp_
     (tmp_path / "notes.py").write_text(BUFFERING_HANDLER)
     loaded = set(run_batch(tmp_path, "notes:note"))
     assert "wsaios.cli.batch.run" in loaded
-    assert not loaded & {"wsaios.cli.serve", "wsaios.sdk.embedded.scheduler", "rich", "httpx", "aiohttp"}
+    assert not loaded & {"wsaios.cli.processes.serve", "wsaios.sdk.embedded.scheduler", "rich", "httpx", "aiohttp"}
     assert (tmp_path / "notes.txt").read_text() == "kept"
 
 

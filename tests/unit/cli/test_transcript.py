@@ -3,9 +3,9 @@
 from datetime import UTC, datetime
 
 from wsaios import TaskStep, TranscriptStep
-from wsaios.cli.transcript import transcript_lines
-from wsaios.cli.views import step_lines
-from wsaios.kernel.usage import Usage
+from wsaios.cli.common.transcript import transcript_lines
+from wsaios.cli.common.views import step_lines
+from wsaios.kernel.costs.usage import Usage
 
 AT = datetime(2027, 1, 4, 3, tzinfo=UTC)
 PARAMETERS = {"properties": {"to": True, "amount": {"description": "In cents."}}}

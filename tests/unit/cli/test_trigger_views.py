@@ -3,8 +3,8 @@
 import pytest
 
 from wsaios.cli.trigger.views import trigger_lines
-from wsaios.kernel.trigger import OnCron, Skipping, StartTask, TriggerSpec, TriggerView
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.workflows.trigger import OnCron, Skipping, StartTask, TriggerSpec, TriggerView
 
 
 @pytest.mark.parametrize("queued, state", [(True, "active, queueing"), (False, "active, skipping")])

@@ -1,7 +1,7 @@
 import pytest
 
-from wsaios.config.alerts import fallback_warning
 from wsaios.config.file import read_config
+from wsaios.config.sections.alerts import fallback_warning
 from wsaios.kernel.errors import InputError
 
 

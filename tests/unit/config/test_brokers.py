@@ -5,8 +5,8 @@ import ssl
 import pytest
 
 import wsaios
-from wsaios.config.broker_address import parse_address
-from wsaios.config.brokers import address_of
+from wsaios.config.addresses.broker_address import parse_address
+from wsaios.config.addresses.brokers import address_of
 from wsaios.engines.celery import pieces
 from wsaios.kernel.errors import CallerError
 

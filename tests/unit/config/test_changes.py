@@ -7,7 +7,7 @@ import pytest
 from wsaios.config.file import read_config
 from wsaios.config.redaction import redacted, restored
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.limit import Learn, Limit, Rate
+from wsaios.kernel.tasks.limit import Learn, Limit, Rate
 
 
 def test_a_limit_has_the_terms_of_the_command(tmp_path):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.config.labels_file import LabelsFile, read_labels_file
+from wsaios.config.files.labels_file import LabelsFile, read_labels_file
 
 DESCRIBED = {"Billing": "Charges", "Login": "Passwords"}
 ROWS = "\nBilling,Charges\nLogin,Passwords"

@@ -7,7 +7,7 @@ import pytest
 import wsaios
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import CallerError, InputError, InvalidInput
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram
+from wsaios.sdk.lane_worker import WorkerOptions, WorkerProgram
 
 REMOTE = '[lanes.far]\nengine = "celery"\nbroker = "redis://127.0.0.1:1/0"\n'
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.config.mqtt import mqtt_config
+from wsaios.config.sections.mqtt import mqtt_config
 from wsaios.kernel.errors import InvalidInput
 
 

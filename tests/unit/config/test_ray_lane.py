@@ -5,8 +5,8 @@ import pytest
 import wsaios
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra
+from wsaios.sdk.lane_worker import WorkerOptions, WorkerProgram
 from wsaios.sdk.ray_worker import remove_workers
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram
 
 LANE = '[lanes.gpu]\nengine = "ray"\nhandlers = ["json:dumps"]\n'
 

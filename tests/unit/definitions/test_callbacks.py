@@ -7,7 +7,7 @@ from wsaios.definitions.callbacks import MAX_RESULT_BYTES, address, call_back
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Outcome
+from wsaios.kernel.tasks.task import Body, Outcome
 
 NOW_US = 1_800_000_000_000_000
 NO_ADDRESSES = (

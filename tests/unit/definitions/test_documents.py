@@ -3,7 +3,7 @@
 import pytest
 
 from wsaios.config.file import read_config
-from wsaios.config.schema_file import read_schema
+from wsaios.config.files.schema_file import read_schema
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.sdk.workflows import read_plan
 

@@ -2,7 +2,7 @@
 
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.definitions.intake import intake_from_task, intake_task, task_from_intake
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 AT_US = 1_700_000_000_000_000
 

@@ -6,12 +6,12 @@ from typing import Literal
 
 import pytest
 
-from wsaios.config.labels_file import read_labels_file
+from wsaios.config.files.labels_file import read_labels_file
 from wsaios.definitions.json_schema import Mismatch, check_schema, parse_answer
 from wsaios.definitions.labels import check_labels
 from wsaios.inference.formats.label_logprobs import label_logprobs
 from wsaios.inference.formats.response_format import response_formats
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.errors import InputError, InvalidInput
 
 LABELS = ["Positive", "very bad", "C", "C++", ".NET", "etc.", "1", "true", "好评"]

@@ -12,8 +12,8 @@ from wsaios.bootstrap.settings import GRACE_S
 from wsaios.definitions.calls import ATTEMPT_OPTIONS, CALL_OPTIONS
 from wsaios.engines.local.engine import MAX_RESULT_BYTES
 from wsaios.kernel.policy import Priority
-from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
-from wsaios.kernel.task import (
+from wsaios.kernel.tasks.retry import POISON_LOSSES, SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import (
     HISTORY_KEPT,
     IDEMPOTENCY_WINDOW_S,
     MAX_PAYLOAD_BYTES,

@@ -29,7 +29,7 @@ from wsaios.kernel.ports.engine import (
     Work,
     WorkerLost,
 )
-from wsaios.kernel.task import Failure, LaneSpec
+from wsaios.kernel.tasks.task import Failure, LaneSpec
 
 LANES = {
     "default": LaneSpec("default", 8),

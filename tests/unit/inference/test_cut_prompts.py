@@ -1,6 +1,6 @@
 import pytest
 
-from wsaios.config.models import EndpointConfig
+from wsaios.config.sections.models import EndpointConfig
 from wsaios.inference.openai.cut_prompts import CutPrompts, may_cut
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 

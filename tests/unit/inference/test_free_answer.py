@@ -5,7 +5,7 @@ import pytest
 from wsaios.definitions.json_schema import parse_answer
 from wsaios.inference.huggingface.free_answer import FreeAnswer
 from wsaios.inference.serving.structured import SchemaMismatch, Structured
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 LABELS = {"late fee": "A charge.", "Café": "", "退款": "", "+": ""}

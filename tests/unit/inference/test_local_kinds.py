@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from wsaios.batches.plan.prompts import prompts_of
-from wsaios.config.models import ModelConfig
+from wsaios.batches.plan.options.prompts import prompts_of
+from wsaios.config.sections.models import ModelConfig
 from wsaios.definitions.batch_options import BatchOptions
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.responses import response_of
@@ -14,7 +14,7 @@ from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.huggingface.params import GenerationParams, parse
 from wsaios.inference.huggingface.prompts import render_chat, text_messages
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
-from wsaios.kernel.model_kinds import LANGUAGE_MODEL
+from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.minilm_model import BuiltInBackend
 from wsaios.inference.models import ModelCatalog, ModelHandler, resolve
 from wsaios.inference.weights import CLASSIFIER, MINILM, MULTILINGUAL, MULTILINGUAL_CLASSIFIER, minilm_folder

@@ -8,7 +8,7 @@ from genai_prices import Usage
 from genai_prices.data import providers
 
 from wsaios.inference.published_prices import FLEX_AT_HALF, published_price
-from wsaios.kernel.usage import Charge
+from wsaios.kernel.costs.usage import Charge
 
 URLS = {
     "openai": "https://api.openai.com/v1",

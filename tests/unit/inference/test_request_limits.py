@@ -8,7 +8,7 @@ from wsaios.bootstrap.lanes import lanes_of
 from wsaios.bootstrap.log import StderrLog
 from wsaios.bootstrap.settings import Settings
 from wsaios.config.file import Config
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.registry.registry import Registry
 
 

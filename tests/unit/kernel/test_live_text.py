@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from wsaios.kernel.live_text import PART_BYTES, LiveText, TextPiece, answer_piece
+from wsaios.kernel.tasks.live_text import PART_BYTES, LiveText, TextPiece, answer_piece
 
 
 @pytest.mark.parametrize("seed", range(5))

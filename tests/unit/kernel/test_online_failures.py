@@ -5,8 +5,8 @@ import json
 import pytest
 
 from wsaios.engines.invoke.failures import failure_of
-from wsaios.kernel.online_failures import without_server_text
-from wsaios.kernel.task import Failure
+from wsaios.kernel.providers.online_failures import without_server_text
+from wsaios.kernel.tasks.task import Failure
 
 
 def refusal(message, body):

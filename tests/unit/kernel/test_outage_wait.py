@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from wsaios.kernel.outage_wait import OutageWait, Submitter, outage_wait
+from wsaios.kernel.providers.outage_wait import OutageWait, Submitter, outage_wait
 from wsaios.kernel.states import State
 
 

@@ -5,7 +5,7 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 
 from wsaios.kernel.policy import PROFILES, AnyPolicy, CriticalPath, Deadline, Facts, Fcfs, Mlfq, Multifactor, Priority
-from wsaios.kernel.task import PRIORITY_MAX, PRIORITY_MIN
+from wsaios.kernel.tasks.task import PRIORITY_MAX, PRIORITY_MIN
 
 PRIORITIES = st.integers(PRIORITY_MIN, PRIORITY_MAX)
 TIMES = st.integers(0, 1 << 52)

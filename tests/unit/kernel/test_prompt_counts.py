@@ -2,9 +2,9 @@ from itertools import permutations
 
 import pytest
 
-from wsaios.kernel.answer_index import Origin
-from wsaios.kernel.prompt_counts import note_prompt, was_cut
-from wsaios.kernel.usage import PromptCount
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.batches.prompt_counts import note_prompt, was_cut
+from wsaios.kernel.costs.usage import PromptCount
 
 
 def limits_in(prompts):

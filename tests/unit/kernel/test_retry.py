@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wsaios.kernel.retry import (
+from wsaios.kernel.tasks.retry import (
     LONGEST_WAIT_S,
     MAX_REFUSED_WAIT_S,
     POISON_LOSSES,
@@ -17,7 +17,7 @@ from wsaios.kernel.retry import (
     refused_wait_s,
     wait_us,
 )
-from wsaios.kernel.task import Effective, Options, effective
+from wsaios.kernel.tasks.task import Effective, Options, effective
 
 SECONDS = st.floats(0, 1e6, allow_nan=False)
 

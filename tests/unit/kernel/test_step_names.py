@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.kernel.step_names import read_step_name
+from wsaios.kernel.functions.step_names import read_step_name
 
 CALL = "refund@5c1f0e7a9b3d2c48.1"
 TOOLSET = "clerk__function_toolset__<agent>"

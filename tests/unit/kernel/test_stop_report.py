@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.kernel.stop_report import StopReport, decode_stop
+from wsaios.kernel.functions.stop_report import StopReport, decode_stop
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@
 
 import pytest
 
-from wsaios.kernel.stored_response import StoredResponse, stored_response
-from wsaios.kernel.task import Failure
+from wsaios.kernel.providers.stored_response import StoredResponse, stored_response
+from wsaios.kernel.tasks.task import Failure
 
 
 @pytest.mark.parametrize("output", ["", "printed\nby the call"])

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 
 
 @pytest.mark.parametrize("year", [1900, 2026, 9000])

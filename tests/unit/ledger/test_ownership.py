@@ -15,8 +15,8 @@ import pytest
 
 from tests.unit.ledger.read_only_folder import refusals
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
-from wsaios.ledger import ownership
-from wsaios.ledger.ownership import Holder, Kind, OwnerLock, current_holder, holder_of
+from wsaios.ledger import leadership as ownership
+from wsaios.ledger.leadership import Holder, Kind, OwnerLock, current_holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.system import files, processes
 

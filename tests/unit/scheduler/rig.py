@@ -5,12 +5,12 @@ from random import Random
 from typing import Any, NamedTuple
 
 from tests.doubles.ledger import SimLedger
+from wsaios.kernel.batches.reuse import LookUp
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Report, Resumed, Verdict, Work
 from wsaios.kernel.ports.events import Effects, Event, Reported, Submit
 from wsaios.kernel.ports.ledger import Committed
-from wsaios.kernel.reuse import LookUp
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.core.assemble import assemble
 from wsaios.scheduler.core.core import Core
 

@@ -9,8 +9,8 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.task import Batch
-from wsaios.kernel.views import Transition
+from wsaios.kernel.reports.views import Transition
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Drop, FromClient, RequestFrame, answer_type, encode_request

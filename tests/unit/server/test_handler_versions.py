@@ -5,7 +5,7 @@ import pytest
 from wsaios.bootstrap.handler_versions import HandlerVersions
 from wsaios.engines.remote.supply import Supply
 from wsaios.kernel.errors import InvalidValues
-from wsaios.kernel.task import HandlerSpec, HandlerVersion
+from wsaios.kernel.tasks.task import HandlerSpec, HandlerVersion
 from wsaios.server.access.catalog import Catalog, HandlerView
 
 OLD = HandlerVersion(("user",), frozenset({"user"}), {"required": ["user"]})

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import PROFILES, AnyPolicy, Facts, FairShare, Fcfs, Ordering, Priority
 from wsaios.kernel.ports.events import Effects
+from wsaios.kernel.tasks.limit import Limit
 from wsaios.scheduler.components.executor.ordering.timers import HIGH_WATER
 from wsaios.scheduler.core.core import Core
 from wsaios.simulation import memory_adapters

@@ -4,7 +4,7 @@ import pytest
 
 from wsaios import LaneSpec, Processes
 from wsaios.engines.local.process.scaling import CpuLimitWatch
-from wsaios.sdk.worker import WorkerOptions, WorkerProgram
+from wsaios.sdk.lane_worker import WorkerOptions, WorkerProgram
 from wsaios.system import cpus
 
 

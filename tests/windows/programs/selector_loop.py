@@ -11,7 +11,7 @@ from unittest.mock import Mock, patch
 
 from wsaios import AsyncClient, Scheduler
 from wsaios.engines.program import run_program
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 from wsaios.system import files, processes, sockets
 
 CLOCK_STEP_NS = 15_625_000

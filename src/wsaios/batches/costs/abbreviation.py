@@ -4,7 +4,7 @@ import re
 from typing import Any, Final
 
 from wsaios.definitions.credentials import without_credentials
-from wsaios.kernel.blobs import MEDIA_TYPE, NAME, size_of
+from wsaios.kernel.storage.blobs import MEDIA_TYPE, NAME, size_of
 
 _REFERENCE: Final = re.compile(rf"wsaios-blob:({NAME}):({MEDIA_TYPE})")
 _DATA_URL: Final = re.compile(r"data:([^,;]{0,200})[^,]{0,200};base64,")

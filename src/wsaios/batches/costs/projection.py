@@ -14,12 +14,12 @@ from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
 from wsaios.batches.rows.stored_parts import split_in
 from wsaios.batches.trial.trial import Trial
+from wsaios.kernel.costs.prices import PriceList
+from wsaios.kernel.costs.usage import BILLION, NOTHING, Spend
 from wsaios.kernel.ids import decode
-from wsaios.kernel.prices import PriceList
-from wsaios.kernel.task import MODEL, Batch
-from wsaios.kernel.trial_views import Projection
-from wsaios.kernel.usage import BILLION, NOTHING, Spend
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.reports.trial_views import Projection
+from wsaios.kernel.reports.views import BatchView
+from wsaios.kernel.tasks.task import MODEL, Batch
 from wsaios.scheduler.requests import BatchProgressOf, BatchStatusOf, ListBatches
 
 _RECENT_BATCHES: Final = 200

@@ -6,10 +6,10 @@ import time
 from msgspec.structs import replace
 
 from wsaios.batches.plan.planner import BatchPlan
+from wsaios.kernel.costs.prices import BATCH_TIER
+from wsaios.kernel.costs.usage import USD, Charge, Spend, format_money
 from wsaios.kernel.message import option
-from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.usage import USD, Charge, Spend, format_money
+from wsaios.kernel.tasks.task import MODEL
 
 
 def at_current_price(plan: BatchPlan, spent: Spend) -> Spend:

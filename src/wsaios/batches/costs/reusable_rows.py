@@ -7,7 +7,7 @@ from wsaios.batches.plan.planner import BatchPlan
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import WsaiosError
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.ledger.location import locate
 from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.requests import AnsweredRequests

@@ -7,8 +7,8 @@ from wsaios.batches.results.reader import Ask, ResultReader
 from wsaios.batches.trial.report import WRONG_FIELDS, input_text
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
-from wsaios.kernel.trial_views import BatchSummary, WrongRow
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.reports.trial_views import BatchSummary, WrongRow
+from wsaios.kernel.reports.views import BatchView
 from wsaios.scheduler.requests import BatchProgressOf
 
 _SCANNED_ROWS: Final = 10_000

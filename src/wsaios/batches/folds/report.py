@@ -7,15 +7,15 @@ import msgspec
 
 from wsaios.batches.folds.run import FoldRun
 from wsaios.batches.plan.folds import grader_of
-from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.results.error_counts import one_line
 from wsaios.batches.trial.report import grade_lines, share_text, shortened
 from wsaios.batches.trial.scores import Score
 from wsaios.batches.trial.values import as_text
+from wsaios.kernel.costs.usage import Usage, format_usage
 from wsaios.kernel.message import option
-from wsaios.kernel.trial_views import Accuracy
-from wsaios.kernel.usage import Usage, format_usage
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.trial_views import Accuracy
+from wsaios.kernel.reports.views import amount
 
 WHEN_IT_HOLDS: Final = "the estimate holds for the other rows only if the examples are a random sample of them"
 _DISAGREEMENTS: Final = 5

@@ -8,10 +8,10 @@ from wsaios.batches.hosts.driver import BatchDriver, BatchListener, Host, Phase,
 from wsaios.batches.plan.folds import FoldPlan
 from wsaios.batches.progress.displays import SilentProgress
 from wsaios.batches.results.reader import ResultRow
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
+from wsaios.kernel.costs.usage import NOTHING, Spend, Usage
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch
-from wsaios.kernel.usage import NOTHING, Spend, Usage
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.requests import BatchProgressOf
 
 Lock = Callable[[], AbstractAsyncContextManager[Any]]

@@ -6,12 +6,12 @@ from typing import Final
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import IdRange, decode, encode
-from wsaios.kernel.limit import EACH, Limit
 from wsaios.kernel.message import joined, option
 from wsaios.kernel.ports.filters import TaskFilter
+from wsaios.kernel.reports.views import format_rate
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, HandlerSpec
-from wsaios.kernel.views import format_rate
+from wsaios.kernel.tasks.limit import EACH, Limit
+from wsaios.kernel.tasks.task import Batch, HandlerSpec
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.system import shell
 

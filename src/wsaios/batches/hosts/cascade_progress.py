@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from wsaios.kernel.cascade import CascadeView
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.models.cascade import CascadeView
+from wsaios.kernel.reports.views import BatchView
 
 
 class CascadeProgress:

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from wsaios.kernel.batch_definition import Stop
-from wsaios.kernel.batch_progress import BatchProgress
-from wsaios.kernel.provider_batch import ProviderBatchView
-from wsaios.kernel.views import amount
+from wsaios.kernel.batches.batch_definition import Stop
+from wsaios.kernel.providers.provider_batch import ProviderBatchView
+from wsaios.kernel.reports.batch_progress import BatchProgress
+from wsaios.kernel.reports.views import amount
 
 WAITING: Final = "waiting"
 """The reason of the stop with which `no_wait` ends a run. The batch itself goes on."""

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from wsaios.batches.results.error_counts import one_line
-from wsaios.kernel.batch_progress import BatchProgress
+from wsaios.kernel.reports.batch_progress import BatchProgress
 from wsaios.kernel.states import State
 
 

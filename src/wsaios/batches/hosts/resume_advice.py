@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.engines.provider.classify import exceeds_context
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.message import option
 
 _BY_REASON: Final = {

@@ -11,16 +11,16 @@ import msgspec
 
 from wsaios.batches.map.inputs import frame_of
 from wsaios.batches.map.option_types import MapOptions
-from wsaios.batches.plan.request import BatchRequest, request_of
-from wsaios.batches.plan.supplied import InputRows
-from wsaios.batches.plan.text_forms import parse_params, parse_price
+from wsaios.batches.plan.options.request import BatchRequest, request_of
+from wsaios.batches.plan.options.supplied import InputRows
+from wsaios.batches.plan.options.text_forms import parse_params, parse_price
 from wsaios.batches.results.answer_class import AnswerClass, is_pydantic_class
 from wsaios.bootstrap.settings import GRACE_S
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import check_options, refuse_max_tokens, text
 from wsaios.definitions.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_credential_name
-from wsaios.engines.invoke.code_digest import code_digest
+from wsaios.engines.invoke.code.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.endpoints.api_key import GivenKey
 from wsaios.kernel.codec.text import listed

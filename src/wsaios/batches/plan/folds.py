@@ -6,9 +6,9 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import InputRows, Supplied
 from wsaios.batches.plan.planner import BatchPlan, prepare
-from wsaios.batches.plan.request import BatchRequest
-from wsaios.batches.plan.supplied import InputRows, Supplied
 from wsaios.batches.trial.fold_split import split, with_every_label
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.trial import Trial

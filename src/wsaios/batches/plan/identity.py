@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.rows.batch_key import batch_key
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import CheckedInput, RowSelection
@@ -21,7 +21,7 @@ from wsaios.inference.serving.identity import (
     source_revision,
 )
 from wsaios.inference.serving.registry import Models
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.registry.handler_info import DESCRIBED, describe
 from wsaios.registry.registry import Registry
 from wsaios.tables.formats.mapping import ColumnMapping

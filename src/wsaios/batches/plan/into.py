@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.results.joined_parts import CONFLICTS
 from wsaios.batches.results.kept_columns import KeptColumns
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from wsaios.batches.plan.request import BatchRequest
+from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.results.joined_parts import PASSAGES, joined_layout
 from wsaios.batches.results.kept_columns import KeptColumns
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE

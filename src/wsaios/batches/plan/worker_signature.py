@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
+from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.batches.plan.planner import BatchPlan, prepare
-from wsaios.batches.plan.supplied import Supplied
-from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.reports.batch_progress import HandlerInfo
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.registry.handler_info import function_stand_in
 
 

@@ -8,9 +8,9 @@ from typing import Final, Protocol, TextIO
 
 from wsaios.batches.progress.eta import RateEstimator, span, speed
 from wsaios.batches.progress.streams import try_write
+from wsaios.kernel.costs.usage import Usage, format_money, format_usage
 from wsaios.kernel.message import Spelling, python_spelling, spell
-from wsaios.kernel.usage import Usage, format_money, format_usage
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.progress import ReadingProgress
 
 _EVERY_S: Final = 5.0

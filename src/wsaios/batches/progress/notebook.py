@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from wsaios.batches.progress.displays import PhaseDelay, Progress, progress_line
 from wsaios.batches.progress.eta import RateEstimator
-from wsaios.kernel.usage import Usage, format_usage
+from wsaios.kernel.costs.usage import Usage, format_usage
 
 _FRAME_S: Final = 0.25
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.json_schema import shortened
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 from wsaios.tables.output.table import answer_in, is_message
 
 _SHOWN_ERRORS: Final = 3

@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Any, Final
 
 from wsaios.batches.results.reader import SKIPPED, ResultRow, RowId
-from wsaios.kernel.views import RowResult
+from wsaios.kernel.reports.views import RowResult
 
 _PAGE_ROWS: Final = 1000
 _OUTCOME: Final = RowResult(0, "", SKIPPED, b"null", None)

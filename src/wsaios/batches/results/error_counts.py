@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.ids import decode
+from wsaios.kernel.reports.views import Status
 from wsaios.kernel.states import State
-from wsaios.kernel.views import Status
 from wsaios.scheduler.requests import ListTasks, Responder
 
 TOP_ERRORS: Final = 5

@@ -7,7 +7,7 @@ from typing import Any
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import CheckedInput, RowSelection
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.tables.formats.extra_rows import ROW_COLUMN
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.originals import Originals, python_values

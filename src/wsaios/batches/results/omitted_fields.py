@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 
 _NAMED_ROWS: Final = 5
 

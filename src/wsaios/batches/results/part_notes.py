@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.ledger.location import is_in_memory
 from wsaios.registry.working_dir import ledger_flag
 

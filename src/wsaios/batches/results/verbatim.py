@@ -14,8 +14,8 @@ from wsaios.definitions.schema_types import type_of
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.kernel.reports.views import amount
 from wsaios.kernel.value_type import ANY, FieldPath, ValueType
-from wsaios.kernel.views import amount
 from wsaios.tables.output.nested import WHOLE_ANSWER, Part, part_named
 from wsaios.tables.output.table import answer_in
 

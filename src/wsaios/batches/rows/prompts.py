@@ -21,11 +21,11 @@ from wsaios.definitions.rendering import row_arguments, template_arguments
 from wsaios.definitions.template import Template, decoded, is_blank
 from wsaios.inference.formats.batch_lines import parse_line
 from wsaios.inference.formats.requests import CHAT, is_request
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InputError, InvalidInput, MissingColumn
 from wsaios.kernel.message import option
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL, ModelKind
-from wsaios.kernel.views import BLANK_PROMPT
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL, ModelKind
+from wsaios.kernel.reports.views import BLANK_PROMPT
 from wsaios.tables.formats.header import wanted_names
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.numbers import plain_number

@@ -11,13 +11,13 @@ from wsaios.batches.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.definitions.rendering import PARTIAL, RECOGNISED, RESULT, row_arguments, stage_columns
 from wsaios.definitions.template import is_blank, path_from, template_of, value_of
-from wsaios.kernel.batch_definition import BatchDefinition
-from wsaios.kernel.blobs import Blob, resolved_size, too_large
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.task import MAX_PAYLOAD_BYTES
-from wsaios.kernel.views import BLANK_PROMPT, PARTIAL_TEXT, with_ocr_warning
+from wsaios.kernel.reports.views import BLANK_PROMPT, PARTIAL_TEXT, with_ocr_warning
+from wsaios.kernel.storage.blobs import Blob, resolved_size, too_large
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
 from wsaios.tables.formats.mapping import ColumnMapping, missing_column, row_id
 from wsaios.tables.formats.rows import Findings, Kind, Row
 from wsaios.tables.formula_escape import is_escaped

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.reports.views import BatchView
 from wsaios.kernel.value_type import FieldPath
-from wsaios.kernel.views import BatchView
 
 PART_ID: Final = "$part"
 """The reserved column with a part's id, such as ``a.pdf#3``. It is the id column of the batch."""

@@ -13,8 +13,8 @@ from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
 from wsaios.definitions.template import Template, template_of
-from wsaios.kernel.batch_definition import BatchDefinition
-from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL
+from wsaios.kernel.batches.batch_definition import BatchDefinition
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES, MODEL
 from wsaios.tables.formats.rows import Row
 
 _encode: Final = msgspec.json.Encoder().encode

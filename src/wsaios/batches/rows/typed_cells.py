@@ -19,7 +19,7 @@ import msgspec
 from wsaios.kernel.codec.library_values import scalar_type
 from wsaios.kernel.codec.typed import converter_of, members
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.signature import Argument
+from wsaios.kernel.tasks.signature import Argument
 from wsaios.tables.formats.dates import date_parts, parse_datetime
 from wsaios.tables.formats.numbers import plain_number
 

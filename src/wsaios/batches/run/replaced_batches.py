@@ -11,8 +11,8 @@ from wsaios.batches.run.summary import Summary
 from wsaios.kernel.errors import NotPossible, UnknownBatch, WsaiosError
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
-from wsaios.kernel.task import Batch
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.reports.views import BatchView
+from wsaios.kernel.tasks.task import Batch
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.requests import BatchDelete, BatchStatusOf
 

@@ -8,10 +8,10 @@ from wsaios.batches.hosts.driver import BatchListener, Host, Rows
 from wsaios.batches.sharing.run_needs import Needs
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning
-from wsaios.kernel.task import INTERACTIVE_FROM, Batch
+from wsaios.kernel.tasks.task import INTERACTIVE_FROM, Batch
 from wsaios.scheduler.requests import A, BatchEnd, BatchOpen, FollowBatch, JoinRun, Request
 from wsaios.transport.encoding import chunked, plain
-from wsaios.transport.owner_upload import send_batch
+from wsaios.transport.leader_upload import send_batch
 from wsaios.transport.retry import ConnectionLost
 from wsaios.transport.unix.client import SocketClient
 from wsaios.transport.unix.connection import Connection

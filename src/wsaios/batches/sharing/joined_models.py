@@ -8,9 +8,9 @@ from wsaios.batches.sharing.run_needs import HandlerNeed, Needs, digest_of_decla
 from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.serving.cache import ANSWERS
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records

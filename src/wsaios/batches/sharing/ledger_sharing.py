@@ -13,11 +13,11 @@ from wsaios.batches.sharing.parents import is_parent
 from wsaios.batches.sharing.presence import TURN_S, presence_on
 from wsaios.batches.sharing.run_needs import Needs
 from wsaios.bootstrap.ledgers import live_owner
-from wsaios.engines.invoke.owner import NO_OWNER, OWNER
+from wsaios.engines.invoke.leader import NO_OWNER, OWNER
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.message import option
+from wsaios.ledger.leadership import QUIET_WAIT_S, Holder
 from wsaios.ledger.location import is_service, locate
-from wsaios.ledger.ownership import QUIET_WAIT_S, Holder
 from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.requests import A, Request
 from wsaios.transport.retry import ConnectionLost

@@ -11,8 +11,8 @@ from secrets import token_hex
 from typing import Any, Final, Protocol
 
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.ledger.leadership import OwnerLock, current_holder, is_locked
 from wsaios.ledger.location import is_service, locate
-from wsaios.ledger.ownership import OwnerLock, current_holder, is_locked
 from wsaios.system import files
 
 NEXT_OWNER: Final = "next"

@@ -14,7 +14,7 @@ from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.kernel.message import option
-from wsaios.ledger.ownership import OwnerLock, current_holder
+from wsaios.ledger.leadership import OwnerLock, current_holder
 
 
 class Claims:

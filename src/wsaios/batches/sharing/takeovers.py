@@ -13,7 +13,7 @@ from wsaios.batches.sharing.run_needs import Needs, model_access, plugins_of
 from wsaios.bootstrap.ledgers import live_owner
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import NotPossible, WsaiosError
-from wsaios.ledger.ownership import Holder
+from wsaios.ledger.leadership import Holder
 from wsaios.transport.retry import ConnectionLost
 
 _POLL_S: Final = 1.0

@@ -9,7 +9,7 @@ from wsaios.batches.trial.expected import Note, such_as
 from wsaios.batches.trial.values import NONE, has_answer
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import Message, option
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.mapping import missing_column, row_id

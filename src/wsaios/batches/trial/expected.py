@@ -10,7 +10,7 @@ from wsaios.batches.trial.values import amount_of, as_text, dates_of, day_first_
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.formats.header import folded, wanted_names
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.rows import Row

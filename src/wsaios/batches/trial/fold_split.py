@@ -7,7 +7,7 @@ from wsaios.definitions.examples import Example, prompt_key
 from wsaios.inference.nearest_label import label_texts
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 
 
 class Fold(NamedTuple):

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from wsaios.definitions.examples import decode_examples
 from wsaios.definitions.model_inputs import merge_params
-from wsaios.kernel.batch_definition import BatchDefinition
-from wsaios.kernel.model_versions import ModelVersion, merged
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.batches.batch_definition import BatchDefinition
+from wsaios.kernel.batches.model_versions import ModelVersion, merged
+from wsaios.kernel.reports.views import BatchView
 from wsaios.tables.output.table import json_text
 
 

@@ -9,9 +9,9 @@ from wsaios.batches.trial.scores import Grade, RowScore
 from wsaios.batches.trial.trial import Trial
 from wsaios.batches.trial.values import as_text
 from wsaios.kernel.codec.text import common_prefix, listed
-from wsaios.kernel.trial_views import Accuracy, Confusion, ItemFigures, LabelRecall, Projection
-from wsaios.kernel.usage import format_money
-from wsaios.kernel.views import amount
+from wsaios.kernel.costs.usage import format_money
+from wsaios.kernel.reports.trial_views import Accuracy, Confusion, ItemFigures, LabelRecall, Projection
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.output.table import answer_in
 
 EXAMPLES: Final = 3

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from wsaios.batches.trial.figures import ConfusionTable, cells_of, surest_rows, with_label_figures
 from wsaios.batches.trial.grading import Grader
 from wsaios.definitions.template import decoded
-from wsaios.kernel.trial_views import Accuracy, ItemFigures, ModelRows
-from wsaios.kernel.wilson import wilson_interval
+from wsaios.kernel.reports.trial_views import Accuracy, ItemFigures, ModelRows
+from wsaios.kernel.statistics.wilson import wilson_interval
 
 
 class _Outcomes:

@@ -5,10 +5,10 @@ from typing import Annotated
 
 import typer
 
-from wsaios.cli.connect import open_client
-from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines, printable, table
-from wsaios.kernel.alert import Alert
+from wsaios.kernel.monitoring.alert import Alert
 
 alert = typer.Typer(name="alert", help="Show alerts and the actions taken in response.", no_args_is_help=True)
 

@@ -3,7 +3,7 @@
 from typing import Final
 
 from wsaios.cli.anomalies.options import AnomalyOptions
-from wsaios.cli.struct_options import command_of
+from wsaios.cli.common.struct_options import command_of
 
 
 def _anomalies(options: AnomalyOptions) -> None:

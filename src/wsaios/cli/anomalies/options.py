@@ -5,7 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from wsaios.cli.options import JsonOption
+from wsaios.cli.common.options import JsonOption
 
 
 class AnomalyOptions(msgspec.Struct, frozen=True, kw_only=True):

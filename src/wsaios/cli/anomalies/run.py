@@ -10,13 +10,13 @@ import msgspec
 import typer
 
 from wsaios.cli.anomalies.options import AnomalyOptions
-from wsaios.cli.errors import reporting_errors
+from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.exit_codes import SOME_FAILED
 from wsaios.cli.terminal.output import print_json, print_lines, printable, table
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.config.anomalies import ForecastConfig
-from wsaios.config.cluster import check_url
 from wsaios.config.convert import convert
+from wsaios.config.sections.anomalies import ForecastConfig
+from wsaios.config.sections.cluster import check_url
 from wsaios.kernel.errors import InvalidInput
 from wsaios.monitoring.anomalies.readers import read_prometheus, read_table
 from wsaios.monitoring.anomalies.series import Findings, Series, default_train_steps, find_anomalies

@@ -5,14 +5,14 @@ from wsaios.batches.costs.earlier_texts.rule import is_same_command
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.run.batch_marks import BatchMarks
 from wsaios.batches.run.replaced_batches import is_of_job
-from wsaios.cli.client_records import ClientRecords
+from wsaios.cli.common.client_records import ClientRecords
 from wsaios.kernel.errors import LedgerUnavailable, WsaiosError
 from wsaios.kernel.ids import decode
+from wsaios.kernel.reports.views import amount
 from wsaios.kernel.states import State
-from wsaios.kernel.task import DEFAULT_TENANT
-from wsaios.kernel.views import amount
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.ledger.location import is_service
-from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.client.client import AsyncClient
 
 
 async def answers_to_delete(plan: BatchPlan, url: str) -> dict[str, int] | None:

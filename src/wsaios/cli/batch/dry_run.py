@@ -10,8 +10,8 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from wsaios.batches.costs.estimate import estimate_alone, estimate_plan
+from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.plan.planner import BatchPlan, prepare
-from wsaios.batches.plan.request import BatchRequest
 from wsaios.batches.progress.displays import progress_for, reading_progress
 from wsaios.batches.results.tally import describe_rows
 from wsaios.cli.batch.deletion_preview import answers_to_delete, describe_deletion
@@ -22,8 +22,8 @@ from wsaios.definitions.examples import encode_examples, examples_instruction
 from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.inference.formats.refusals import BREAKPOINT
 from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
-from wsaios.kernel.usage import format_cost
-from wsaios.kernel.views import amount
+from wsaios.kernel.costs.usage import format_cost
+from wsaios.kernel.reports.views import amount
 from wsaios.ledger.location import is_service
 from wsaios.registry.working_dir import ledger_from
 from wsaios.sdk.open_host import open_host

@@ -6,7 +6,7 @@ import msgspec
 import typer
 
 from wsaios.cli.batch.flags import RunFlags
-from wsaios.cli.struct_options import command_of
+from wsaios.cli.common.struct_options import command_of
 from wsaios.sdk.compare.shared_options import FOR_FULL_RUN
 
 _FIRST_IN_HELP: Final = (

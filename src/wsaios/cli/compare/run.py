@@ -8,12 +8,12 @@ from typing import Any
 
 import msgspec
 
-from wsaios.batches.plan.text_forms import parse_params
+from wsaios.batches.plan.options.text_forms import parse_params
 from wsaios.cli.batch.repeated_skip import last_skip
-from wsaios.cli.errors import reporting_errors
+from wsaios.cli.common.errors import reporting_errors
+from wsaios.cli.common.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.exit_codes import TERMINATED
 from wsaios.cli.flags import flag_spelling
-from wsaios.cli.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.output import print_json, print_lines, printable, spelled
 from wsaios.definitions import credentials

@@ -5,17 +5,17 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 import typer
 
-from wsaios.cli.connect import open_client
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption
+from wsaios.cli.common.struct_options import command_of
 from wsaios.cli.goal.options import AddOptions, FeedbackOptions, GoalArgument, UpdateOptions
-from wsaios.cli.options import JsonOption, LedgerOption
-from wsaios.cli.struct_options import command_of
 from wsaios.cli.terminal.output import print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
 if TYPE_CHECKING:
     from wsaios.kernel.goals.goal import GoalView
-    from wsaios.sdk.remote.client import Client
+    from wsaios.sdk.client.client import Client
 
 goal = typer.Typer(name="goal", help="Set goals to optimize a metric, and track their progress.", no_args_is_help=True)
 

@@ -6,8 +6,8 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from wsaios.cli import table_options
-from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.common import table_options
+from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.kernel.errors import InvalidInput
 
 GoalArgument = Annotated[str, typer.Argument(metavar="GOAL", help="The id or the description of a goal.")]

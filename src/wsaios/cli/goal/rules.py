@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 import typer
 
-from wsaios.cli.connect import open_client
-from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, print_json, print_lines
 from wsaios.kernel.ports.rules import RuleView
 

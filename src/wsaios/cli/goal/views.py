@@ -7,12 +7,12 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.cli.terminal.output import fields, printable, table
+from wsaios.kernel.costs.usage import format_cost
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalOptions, GoalView
 from wsaios.kernel.goals.settings import ObservedMean, TriedParameter, TriedSetting, TriedSettings
 from wsaios.kernel.goals.space import name_of
-from wsaios.kernel.usage import format_cost
-from wsaios.kernel.views import amount, moment
+from wsaios.kernel.reports.views import amount, moment
 
 _WIDTH: Final = 60
 _HEIGHT: Final = 8

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from wsaios.cli.common.struct_options import command_of
 from wsaios.cli.loadtest.options import LoadTestOptions
-from wsaios.cli.struct_options import command_of
 
 
 def _loadtest(options: LoadTestOptions) -> None:

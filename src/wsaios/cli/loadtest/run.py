@@ -10,12 +10,12 @@ from typing import Any, Final
 import msgspec
 import typer
 
-from wsaios.cli.errors import exit_with_error, reporting_errors
+from wsaios.cli.common.errors import exit_with_error, reporting_errors
 from wsaios.cli.exit_codes import INTERRUPTED, SOME_FAILED
 from wsaios.cli.loadtest.options import LoadTestOptions
 from wsaios.cli.terminal.output import print_json, print_lines, printable, table
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.config.cluster import check_url
+from wsaios.config.sections.cluster import check_url
 from wsaios.kernel.errors import InvalidInput, Unauthenticated
 from wsaios.monitoring.loadtest.chart import chart, step_name
 from wsaios.monitoring.loadtest.results import Report, Step

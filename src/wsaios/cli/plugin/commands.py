@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import ConfigOption, JsonOption
+from wsaios.cli.common.errors import reporting_errors
+from wsaios.cli.common.options import ConfigOption, JsonOption
 from wsaios.cli.terminal.output import print_json, print_lines, table
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def check(
 ) -> None:
     """Check plugin manifests, scripts and dependencies. This imports entry points, but doesn't run any hooks."""
     with reporting_errors(as_json=as_json):
-        from wsaios.engines.invoke.handler_import import import_function
+        from wsaios.engines.invoke.code.handler_import import import_function
         from wsaios.registry.plugins.manifest import read_manifest
 
         plugins = _enabled(config) if manifest is None else [read_manifest(Path(manifest), manifest)]

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from wsaios.cli.common.struct_options import command_of
 from wsaios.cli.simulate.options import SimulateOptions
-from wsaios.cli.struct_options import command_of
 
 
 def _simulate(request: SimulateOptions) -> None:

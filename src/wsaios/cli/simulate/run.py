@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from wsaios.batches.progress.displays import Progress, progress_for
-from wsaios.cli.errors import exit_with_error, reporting_errors
+from wsaios.cli.common.errors import exit_with_error, reporting_errors
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.simulate.options import ReplayOptions, SimulateOptions
 from wsaios.cli.simulate.settings import RECORDED, lanes_of, orderings_of, setting_of, trace_options

@@ -10,9 +10,9 @@ from wsaios.definitions.ordering import given as given_policy
 from wsaios.definitions.ordering import ordering_of, shares
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import EACH, TASKS, Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
-from wsaios.kernel.task import MAX_BATCH_SIZE
+from wsaios.kernel.tasks.limit import EACH, TASKS, Limit
+from wsaios.kernel.tasks.task import MAX_BATCH_SIZE
 from wsaios.simulation.replay import LANE, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions
 

@@ -14,8 +14,8 @@ from wsaios.definitions.triggers.cron import zone_of
 from wsaios.definitions.triggers.targets import given_of
 from wsaios.definitions.triggers.validate import describe_when
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.trigger import OnCron, OnTime, Start, StartBatch, StartWorkflow, TriggerSpec, TriggerView
-from wsaios.kernel.views import amount, moment
+from wsaios.kernel.reports.views import amount, moment
+from wsaios.kernel.workflows.trigger import OnCron, OnTime, Start, StartBatch, StartWorkflow, TriggerSpec, TriggerView
 
 
 def spec_of(given: TriggerOptions) -> TriggerSpec:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.cli.struct_options import command_of
+from wsaios.cli.common.struct_options import command_of
 from wsaios.cli.tune.options import TuneOptions
 
 

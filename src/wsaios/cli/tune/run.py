@@ -7,7 +7,7 @@ from typing import cast
 import msgspec
 
 from wsaios.batches.progress.displays import progress_for
-from wsaios.cli.errors import reporting_errors
+from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.flags import flag_spelling
 from wsaios.cli.simulate.run import trace_of
 from wsaios.cli.simulate.settings import RECORDED, batch_sizes_of, orderings_of, setting_of

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from wsaios.cli.connect import open_client
-from wsaios.cli.errors import reporting_errors
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.errors import reporting_errors
+from wsaios.cli.common.options import RUN_ID, ConfigOption, JsonOption, LedgerOption
 from wsaios.cli.exit_codes import BAD_USAGE
-from wsaios.cli.options import RUN_ID, ConfigOption, JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 

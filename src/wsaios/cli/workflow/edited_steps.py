@@ -10,9 +10,9 @@ from wsaios.cli.terminal.output import printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.workflow.definition import handlers_of
 from wsaios.definitions.workflow.plan import plan_of
-from wsaios.engines.invoke.handler_import import is_import_path
+from wsaios.engines.invoke.code.handler_import import is_import_path
 from wsaios.kernel.errors import CallerError, LedgerUnavailable, WsaiosError
-from wsaios.kernel.views import RunView, StepView
+from wsaios.kernel.reports.views import RunView, StepView
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.requests import EditedFilesOf
 from wsaios.sdk.operations import Operations

@@ -3,7 +3,7 @@
 from typing import Self
 
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.kernel.views import RunView
+from wsaios.kernel.reports.views import RunView
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.sdk.workflow_command.earlier_runs import EarlierRuns
 from wsaios.sdk.workflow_command.host import WorkflowHost

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from wsaios.kernel.views import RunView
+from wsaios.kernel.reports.views import RunView
 
 
 class Report(NamedTuple):

@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from wsaios.cli.connect import open_client
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.exit_codes import INTERRUPTED, SOME_FAILED
-from wsaios.cli.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.runs import parse_input
@@ -16,7 +16,7 @@ from wsaios.kernel.errors import UnknownWorkflow
 from wsaios.system import shell
 
 if TYPE_CHECKING:
-    from wsaios.kernel.rollout import Rollout
+    from wsaios.kernel.workflows.rollout import Rollout
 
 rollouts = typer.Typer()
 """Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""

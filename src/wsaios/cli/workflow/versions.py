@@ -4,14 +4,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from wsaios.cli.connect import open_client
-from wsaios.cli.errors import reporting_errors
-from wsaios.cli.options import JsonOption, LedgerOption
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.errors import reporting_errors
+from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, printable, table
 
 if TYPE_CHECKING:
-    from wsaios.kernel.run import Published
-    from wsaios.sdk.remote.client import Client
+    from wsaios.kernel.workflows.run import Published
+    from wsaios.sdk.client.client import Client
 
 published = typer.Typer()
 """Commands that `wsaios.cli.workflow.commands` adds to the ``workflow`` group."""
@@ -61,7 +61,7 @@ def watch(
     If a file is invalid or deleted, its last valid version stays published.
     Definitions that are already published are left alone, and keep their share of new runs.
     """
-    from wsaios.cli.event_loop import run_loop
+    from wsaios.cli.common.event_loop import run_loop
 
     with reporting_errors(as_json=as_json):
         run_loop(_watch(folder, ledger, as_json=as_json))
@@ -117,7 +117,7 @@ def route(
 
 
 def _show(published: "Published", *, as_json: bool) -> None:
-    from wsaios.kernel.views import moment
+    from wsaios.kernel.reports.views import moment
 
     rows = [
         {**plain(version), "at": moment(version.at_us), "share": published.route.get(version.number, 0)}
@@ -158,8 +158,8 @@ def _canonical_lines(client: "Client", what: str) -> list[str]:
 
 
 async def _watch(folder: str, ledger: str | None, *, as_json: bool) -> None:
+    from wsaios.sdk.client.client import AsyncClient
     from wsaios.sdk.embedded.folder_watcher import Folder
-    from wsaios.sdk.remote.client import AsyncClient
 
     async with AsyncClient(ledger) as client:
         async for changes in Folder(folder, client).follow():

@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.batches.progress.eta import span
+from wsaios.cli.common.views import shortened
 from wsaios.cli.terminal.output import fields, plain, printable, table
-from wsaios.cli.views import shortened
-from wsaios.kernel.usage import format_usage
-from wsaios.kernel.views import RunView, StepView, amount
+from wsaios.kernel.costs.usage import format_usage
+from wsaios.kernel.reports.views import RunView, StepView, amount
 from wsaios.registry.working_dir import ledger_flag
 
 BAR: Final = 24

@@ -7,10 +7,10 @@ from typing import Final
 
 from wsaios.kernel.errors import CallerError
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.views import RunView, StepView
+from wsaios.kernel.reports.views import RunView, StepView
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.scheduler.requests import ListWaits
-from wsaios.sdk.remote.client import Client
+from wsaios.sdk.client.client import Client
 from wsaios.system import shell
 
 _MAX_LINES: Final = 20

@@ -10,9 +10,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.credentials import CONNECTION_ADVICE, HIDDEN, without_credentials
-from wsaios.kernel import blobs
-from wsaios.kernel.answer_text import is_response
-from wsaios.kernel.transcript import Message, Part
+from wsaios.kernel.functions.transcript import Message, Part
+from wsaios.kernel.models.answer_text import is_response
+from wsaios.kernel.storage import blobs
 
 _MODALITIES: Final = ("image", "audio", "video")
 _TOOL_LISTS: Final = frozenset({"tools", "mcp_servers", "data_sources"})

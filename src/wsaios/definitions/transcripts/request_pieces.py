@@ -15,8 +15,8 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.transcripts.messages import messages_of, without_secrets
-from wsaios.kernel.task import HandlerSpec
-from wsaios.kernel.transcript import CutRequest, KeptRequest
+from wsaios.kernel.functions.transcript import CutRequest, KeptRequest
+from wsaios.kernel.tasks.task import HandlerSpec
 
 ANSWER: Final = b"a"
 INSTRUCTIONS: Final = b"i"

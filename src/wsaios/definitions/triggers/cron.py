@@ -17,8 +17,8 @@ from typing import Final
 from cronsim import CronSim, CronSimError
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.trigger import Zones
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.workflows.trigger import Zones
 
 _FIELDS: Final = 5
 _LONGEST: Final = 200

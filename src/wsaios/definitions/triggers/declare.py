@@ -10,7 +10,7 @@ from wsaios.definitions.calls import ATTEMPT_OPTIONS, CALL_OPTIONS, check_name, 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import ANY_VALUE, option
-from wsaios.kernel.trigger import (
+from wsaios.kernel.workflows.trigger import (
     OnChange,
     OnCron,
     OnEvent,

@@ -3,7 +3,7 @@
 from typing import Final, NamedTuple
 
 from wsaios.definitions.triggers.cron import Cron
-from wsaios.kernel.trigger import LATE_US, CatchUp
+from wsaios.kernel.workflows.trigger import LATE_US, CatchUp
 
 _MAX_COUNTED: Final = 100
 """The maximum number of missed times to count, so that a year of missed minutes does not delay startup."""

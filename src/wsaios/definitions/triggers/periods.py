@@ -7,7 +7,7 @@ from typing import Final
 
 from wsaios.definitions.triggers.cron import Cron
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 
 MAX_BACKFILL_TIMES: Final = 1000
 _FIRST_YEAR: Final = 1971

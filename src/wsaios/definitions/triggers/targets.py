@@ -26,10 +26,11 @@ from wsaios.definitions.workflow.template import expressions_in, filled, prepare
 from wsaios.kernel.codec.json_value import JsonValue, checked
 from wsaios.kernel.errors import InvalidInput, MissingExtra
 from wsaios.kernel.expression import Expression
-from wsaios.kernel.run import NewRun
-from wsaios.kernel.signature import check_names as check_arguments
-from wsaios.kernel.task import MAX_PAYLOAD_BYTES, HandlerSpec, NewTask
-from wsaios.kernel.trigger import (
+from wsaios.kernel.reports.views import moment as utc
+from wsaios.kernel.tasks.signature import check_names as check_arguments
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES, HandlerSpec, NewTask
+from wsaios.kernel.workflows.run import NewRun
+from wsaios.kernel.workflows.trigger import (
     Occurrence,
     OnCron,
     OnTime,
@@ -40,7 +41,6 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     scheduled_key,
 )
-from wsaios.kernel.views import moment as utc
 
 MAX_ROWS: Final = 10_000
 """A firing is a single commit, so its size is limited to avoid delaying other commits."""

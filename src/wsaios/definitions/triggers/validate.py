@@ -11,7 +11,7 @@ from wsaios.definitions.triggers.targets import PreparedTarget, check_names, giv
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expression
-from wsaios.kernel.trigger import (
+from wsaios.kernel.workflows.trigger import (
     CatchUp,
     OnChange,
     OnCron,

@@ -15,13 +15,13 @@ from wsaios.definitions.template import Template, path_from, template_of
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.null_texts import reporting_nulls
 from wsaios.definitions.workflow.template import Compile, expressions_in, filled, prepared, split_template
-from wsaios.kernel.batch_definition import BatchDefinition, definition_of
-from wsaios.kernel.batch_meta import Meta
+from wsaios.kernel.batches.batch_definition import BatchDefinition, definition_of
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expression
 from wsaios.kernel.message import option
-from wsaios.kernel.task import Batch, Codec, NewTask
+from wsaios.kernel.storage.batch_meta import Meta
+from wsaios.kernel.tasks.task import Batch, Codec, NewTask
 
 ROW_TEMPLATES: Final = ("prompt", "then_prompt")
 """The options that are themselves templates, with ``{column}`` placeholders."""

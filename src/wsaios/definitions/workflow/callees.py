@@ -6,7 +6,7 @@ from functools import cache
 from wsaios.definitions.workflow.definition import Definition, Step, handlers_of
 from wsaios.definitions.workflow.finding import Finding, Findings, Path
 from wsaios.kernel.errors import CallerError, InvalidInput
-from wsaios.kernel.signature import HandlerSignature, check_names
+from wsaios.kernel.tasks.signature import HandlerSignature, check_names
 
 Find = Callable[[str], HandlerSignature | None]
 """Looks up a handler by name. Returns None if that cannot be determined, and raises `CallerError` if it is missing."""

@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.definitions.workflow.definition import Step
 from wsaios.definitions.workflow.finding import Finding, Findings, Path
-from wsaios.kernel.task import COMMAND_HANDLER, WORKFLOW_HANDLER
+from wsaios.kernel.tasks.task import COMMAND_HANDLER, WORKFLOW_HANDLER
 
 LOCAL_ONLY: Final = "a command cannot be submitted over the network; publish the workflow locally, and start it by name"
 _RELATIVE_PATH: Final = re.compile(r"(?!([A-Za-z]:)?[/\\]).*[/\\]", re.DOTALL)

@@ -10,11 +10,11 @@ from wsaios.definitions.calls import check_integer, check_lineage, check_max_cos
 from wsaios.definitions.workflow.definition import Definition
 from wsaios.definitions.workflow.finding import Finding, Findings
 from wsaios.definitions.workflow.shape import validator
-from wsaios.kernel.accounts import LINEAGE
 from wsaios.kernel.codec.json_value import JsonValue, checked
+from wsaios.kernel.costs.accounts import LINEAGE
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.run import NewRun
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
+from wsaios.kernel.workflows.run import NewRun
 
 Declarations = Mapping[str, Mapping[str, Any]]
 OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent", "max_cost")

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.kernel.run import STEP_BYTES
+from wsaios.kernel.workflows.run import STEP_BYTES
 
 READ_BYTES: Final = 32 << 20
 """The results that one step or the output may read."""

@@ -15,7 +15,7 @@ from wsaios.definitions.workflow.template import Compile, Template, expressions_
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import Expression, Expressions
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 
 Context = Mapping[str, JsonValue]
 

@@ -9,7 +9,7 @@ from wsaios.definitions.workflow.finding import MAX_FINDINGS, Finding, Findings,
 from wsaios.definitions.workflow.schema import NAME, REQUIRES, SCHEMA, STEP_ID
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import MissingExtra
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 
 _TYPES: Final = {
     "string": "a string",

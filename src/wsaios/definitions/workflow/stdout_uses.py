@@ -7,8 +7,8 @@ from typing import Any, Final, NamedTuple
 from wsaios.definitions.workflow.definition import Step
 from wsaios.definitions.workflow.prepared import reads
 from wsaios.kernel.expression import Expression
-from wsaios.kernel.run import WHOLE
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
+from wsaios.kernel.workflows.run import WHOLE
 
 _QUOTED_KEY: Final = re.compile(r"""\[["']([\w-]+)["']\]""")
 _RESULT: Final = re.compile(r"steps\.([\w-]+)\.result")

@@ -12,7 +12,7 @@ from celery.loaders.base import BaseLoader
 from kombu import Connection
 from kombu.transport import redis as kombu_redis
 
-from wsaios.config.broker_address import AMQP, Address, parse_address
+from wsaios.config.addresses.broker_address import AMQP, Address, parse_address
 from wsaios.engines.celery.broker import KEEP_ALIVE, TIMEOUT_S
 from wsaios.engines.celery.redis_pool import pool_of
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
-from wsaios.config.broker_address import AMQP
+from wsaios.config.addresses.broker_address import AMQP
 from wsaios.engines.remote.transport import Deliver
 
 TASK: Final = "wsaios.command"

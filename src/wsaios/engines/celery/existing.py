@@ -15,9 +15,9 @@ from celery import states
 from kombu.exceptions import DecodeError, OperationalError
 from redis import RedisError
 
-from wsaios.config.brokers import REDIS, address_of
-from wsaios.config.celery_apps import CeleryApp
+from wsaios.config.addresses.brokers import REDIS, address_of
 from wsaios.config.convert import key_path
+from wsaios.config.sections.celery_apps import CeleryApp
 from wsaios.engines.celery import expiry
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.broker import is_amqp

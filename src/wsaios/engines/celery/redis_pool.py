@@ -10,7 +10,7 @@ from redis import sentinel
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from wsaios.config.broker_address import Address
+from wsaios.config.addresses.broker_address import Address
 from wsaios.engines.celery.broker import KEEP_ALIVE, TIMEOUT_S
 
 _DEMOTED: Final = (redis.ReadOnlyError, redis.exceptions.MasterDownError)

@@ -8,7 +8,7 @@ from typing import Any, Final
 import redis
 from kombu import Exchange, Queue
 
-from wsaios.config.broker_address import parse_address
+from wsaios.config.addresses.broker_address import parse_address
 from wsaios.engines.celery.broker import State, probe_interval_s, queue_of
 from wsaios.engines.celery.redis_pool import pool_of
 from wsaios.engines.remote.transport import Deliver

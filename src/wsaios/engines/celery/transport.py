@@ -8,9 +8,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from wsaios.config.brokers import address_of
+from wsaios.config.addresses.brokers import address_of
 from wsaios.config.convert import key_path
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.celery.app import lane_app
 from wsaios.engines.celery.broker import TASK, TIMEOUT_S, Broker, is_amqp
 from wsaios.engines.celery.connection import BrokerConnection

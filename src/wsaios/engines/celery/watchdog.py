@@ -10,7 +10,7 @@ from typing import Final, Self
 import msgspec
 import psutil
 
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.celery.transport import CeleryWorkerTransport
 from wsaios.engines.local.tracker import Warn, silent
 from wsaios.engines.remote.messages import Codec, Command

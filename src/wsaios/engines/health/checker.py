@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Hashable, Mapping
 from typing import Generic, TypeVar
 
-from wsaios.config.health import HealthConfig
+from wsaios.config.sections.health import HealthConfig
 from wsaios.engines.health.probe import Target, problem_of
 
 K = TypeVar("K", bound=Hashable)

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from wsaios.config.health import HealthConfig
+from wsaios.config.sections.health import HealthConfig
 from wsaios.system import sockets
 
 

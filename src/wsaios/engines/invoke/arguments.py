@@ -8,15 +8,15 @@ import msgspec
 from wsaios.engines.invoke.context import Context, refuse_chunk
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.leader import Owner
 from wsaios.engines.invoke.mailbox import Mailbox
-from wsaios.engines.invoke.owner import Owner
 from wsaios.engines.invoke.verdicts import GiveUp
-from wsaios.kernel.batch_definition import EXAMPLES
+from wsaios.kernel.batches.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Chunk
-from wsaios.kernel.signature import check_names
-from wsaios.kernel.task import Codec
+from wsaios.kernel.tasks.signature import check_names
+from wsaios.kernel.tasks.task import Codec
 
 _JSON: Final = int(Codec.JSON)
 _from_json: Final = msgspec.json.Decoder(dict[str, Any]).decode

@@ -5,13 +5,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from wsaios.definitions.calls import stages_of
-from wsaios.engines.invoke.owner import Owner
-from wsaios.kernel.durable import ModelWait
+from wsaios.engines.invoke.leader import Owner
 from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.functions.durable import ModelWait
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.ports.engine import Attempt
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.views import BatchView, RunView, Status
+from wsaios.kernel.reports.views import BatchView, RunView, Status
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler import requests
 from wsaios.scheduler.requests import AwaitStep, Request
 

@@ -4,7 +4,15 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Literal, ParamSpec, TypeVar, Unpack, overload
 
 from wsaios.engines.invoke.blocking import run_blocking
-from wsaios.engines.invoke.result_types import Arguments, Json, JsonItem, MayBeBatched, NameOrFunction, Returns, Rows
+from wsaios.engines.invoke.signatures.result_types import (
+    Arguments,
+    Json,
+    JsonItem,
+    MayBeBatched,
+    NameOrFunction,
+    Returns,
+    Rows,
+)
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.option_types import CallManyOptions, CallManyOptionsWithoutThen, CallOptions, CallOptionsWithoutThen
 

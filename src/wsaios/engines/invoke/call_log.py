@@ -16,8 +16,8 @@ from wsaios.config.secrets import without_secrets
 from wsaios.engines.invoke.failures import shortened
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.engine import Attempt, Work
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.task_log import MAX_BYTES, MAX_LINES, LogLine
+from wsaios.kernel.tasks.task import MODEL
+from wsaios.kernel.tasks.task_log import MAX_BYTES, MAX_LINES, LogLine
 
 _MAX_CHARS: Final = 2000
 _MAX_NAME_CHARS: Final = 100

@@ -6,9 +6,9 @@ from collections.abc import Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from wsaios.engines.invoke.context import Context
-from wsaios.kernel.live_text import TextPiece
+from wsaios.kernel.costs.usage import Charge
 from wsaios.kernel.ports.engine import Attempt, Chunk
-from wsaios.kernel.usage import Charge
+from wsaios.kernel.tasks.live_text import TextPiece
 
 if TYPE_CHECKING:
     from wsaios.engines.invoke.durable.journal import Journal

@@ -20,10 +20,10 @@ from wsaios.engines.invoke.failures import user_frames
 from wsaios.kernel.errors import NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Verdict
-from wsaios.kernel.run import Run
-from wsaios.kernel.stored_response import stored_response
-from wsaios.kernel.task import Failure
-from wsaios.kernel.task_names import task_name
+from wsaios.kernel.providers.stored_response import stored_response
+from wsaios.kernel.tasks.task import Failure
+from wsaios.kernel.tasks.task_names import task_name
+from wsaios.kernel.workflows.run import Run
 
 MAX_RECORDS: Final = 10
 """How many failures of one handler and kind get a record of their own in each period."""

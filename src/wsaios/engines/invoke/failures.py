@@ -11,8 +11,8 @@ from wsaios.config.secrets import without_secrets
 from wsaios.engines.provider.response import read_body
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ErrorResponse
-from wsaios.kernel.stored_response import StoredResponse, stored_response
-from wsaios.kernel.task import Failure
+from wsaios.kernel.providers.stored_response import StoredResponse, stored_response
+from wsaios.kernel.tasks.task import Failure
 
 MAX_MESSAGE_CHARS: Final = 2_000
 MAX_TRACEBACK_CHARS: Final = 4_000

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.engines.invoke.annotations import Conversion, conversion_of, parameters_of
 from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.signatures.annotations import Conversion, conversion_of, parameters_of
 from wsaios.kernel.codec.typed import members
 from wsaios.kernel.errors import InvalidInput
 

@@ -5,8 +5,8 @@ from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
-from wsaios.engines.invoke.annotations import arguments_taken
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.signatures.annotations import arguments_taken
 from wsaios.kernel.codec.library_values import can_build, is_pydantic_model, scalar_type
 from wsaios.kernel.codec.typed import members
 

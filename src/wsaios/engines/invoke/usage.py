@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping, Sequence
 
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.costs.usage import NOTHING, Charge, Spend, shares
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.ports.model import ModelOutput
-from wsaios.kernel.usage import NOTHING, Charge, Spend, shares
 
 UsedByRows = dict[tuple[int, ...], Mapping[str, float]]
 """The latest amounts from `Context.used`, by the task ids of the call. A split micro-batch makes several calls."""

@@ -1,7 +1,7 @@
 """Exceptions with which a handler controls retries. Raising one and returning it have the same effect."""
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.retry import LONGEST_WAIT_S
+from wsaios.kernel.tasks.retry import LONGEST_WAIT_S
 
 
 class RetryAfter(Exception):

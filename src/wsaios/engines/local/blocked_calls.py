@@ -10,7 +10,7 @@ from wsaios.engines.invoke.execution import Execution, Key
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.engines.local.thread_lane import ThreadLane
 from wsaios.engines.local.tracker import Tracker
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 
 
 class BlockedCalls:

@@ -6,7 +6,7 @@ from typing import Any, Final
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.trace_context import current_trace
-from wsaios.kernel.task_names import NAMED_IN_ARGUMENTS, task_name
+from wsaios.kernel.tasks.task_names import NAMED_IN_ARGUMENTS, task_name
 
 RELAYED: Final[ContextVar[dict[str, Any] | None]] = ContextVar("wsaios_relayed", default=None)
 """The fields of the worker process's record that this thread is logging."""

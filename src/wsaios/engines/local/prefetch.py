@@ -3,7 +3,7 @@
 from typing import Final
 
 from wsaios.kernel.ports.engine import Prefetch
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 AHEAD_US: Final = 2_000.0
 """The total expected duration of calls that may be queued in one worker's pipe. Further calls wait in the lane."""

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke import current_call
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.owner import OWNER
+from wsaios.engines.invoke.leader import OWNER
 
 
 class SlotReleasingLane(Protocol):

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from wsaios.engines.invoke.execution import Key
-from wsaios.kernel.live_text import LiveText, Position, TextPiece
 from wsaios.kernel.ports.engine import Attempt, ProgressReport
+from wsaios.kernel.tasks.live_text import LiveText, Position, TextPiece
 
 _INTERVAL_S: Final = 0.04
 

@@ -22,7 +22,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.ports.engine import Ended, Replaced
 from wsaios.kernel.ports.trace_context import enter_attempts
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 _WAKE_S = 0.001
 _NO_PROGRESS_S = 0.1

@@ -19,7 +19,7 @@ import msgspec
 import ray
 from ray.exceptions import RayError
 
-from wsaios.config.ray_lane import LOCAL, RayLane
+from wsaios.config.sections.ray_lane import LOCAL, RayLane
 from wsaios.engines.ray.actor import WorkerActor
 from wsaios.engines.ray.pipe import Setup
 from wsaios.kernel.errors import InvalidInput

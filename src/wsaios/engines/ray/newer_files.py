@@ -4,7 +4,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from wsaios.config.ray_lane import RayLane
+from wsaios.config.sections.ray_lane import RayLane
 from wsaios.engines.ray.cluster import files_in
 
 

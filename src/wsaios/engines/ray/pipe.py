@@ -5,7 +5,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
-from wsaios.config.ray_lane import RayLane
+from wsaios.config.sections.ray_lane import RayLane
 
 PROGRAM: Final = "wsaios.sdk.ray_worker:program_of"
 """What an actor runs. It is named in text because it belongs to an outer layer."""

@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.lanes import RemoteLane
-from wsaios.config.ray_lane import LOCAL
+from wsaios.config.sections.lanes import RemoteLane
+from wsaios.config.sections.ray_lane import LOCAL
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.ray.pipe import PROGRAM, FromDriver, Gone, Lost, Pipe, Problem, Ready, Relay, Resize, Setup, Stalled
 from wsaios.engines.remote.messages import Codec, Command, Heartbeat, Load, Notice, Registration

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from itertools import count
 
-from wsaios.config.lanes import Balance
+from wsaios.config.sections.lanes import Balance
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.kernel.ports.engine import Work
 

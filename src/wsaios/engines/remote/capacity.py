@@ -5,9 +5,9 @@ from typing import Final
 
 from wsaios.engines.gpus import GPU, Gpus
 from wsaios.engines.remote.messages import Load, Registration
-from wsaios.kernel.limit import MILLION, TASKS, amounts
 from wsaios.kernel.ports.engine import Work
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.limit import MILLION, TASKS, amounts
+from wsaios.kernel.tasks.task import MODEL
 
 ISOLATING_DEATHS: Final = 2
 """A call is isolated once this many workers have died under it. One death is usually the machine's fault."""

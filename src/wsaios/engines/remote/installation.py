@@ -5,7 +5,7 @@ import os
 import socket
 from typing import Final
 
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local.tracker import Warn
 
 _NAMED: Final = "name:"

@@ -9,10 +9,7 @@ import msgspec
 
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.request_messages import Answers, Requests
-from wsaios.kernel.batch_progress import HandlerInfo
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.config_version import ModelUpdate
-from wsaios.kernel.limit import MAX_AMOUNT
 from wsaios.kernel.ports.engine import (
     AttemptRef,
     Ended,
@@ -25,7 +22,10 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
 )
 from wsaios.kernel.ports.workers import WorkerState
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.reports.batch_progress import HandlerInfo
+from wsaios.kernel.storage.config_version import ModelUpdate
+from wsaios.kernel.tasks.limit import MAX_AMOUNT
+from wsaios.kernel.tasks.task import HandlerSpec
 
 Session = tuple[int, int]
 """The ledger's epoch, and a number that grows with each connection of its owner. A worker obeys the highest."""

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from typing import Final
 
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.remote.calls import Call, Key
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.engine import RemoteEngine

@@ -6,7 +6,7 @@ worker's event loop. A `Poll` at each heartbeat makes up for those that are lost
 
 import msgspec
 
-from wsaios.engines.invoke.owner import Answer
+from wsaios.engines.invoke.leader import Answer
 
 
 class CallRequest(msgspec.Struct, array_like=True):

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from wsaios.engines.invoke.owner import Answer, decoded_request
+from wsaios.engines.invoke.leader import Answer, decoded_request
 from wsaios.engines.remote.request_messages import Answers, CallRequest, Poll, Requests
 from wsaios.kernel.errors import Fenced, LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.scheduler.requests import Request

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Offer
-from wsaios.kernel.limit import MAX_AMOUNT, MILLION, TASKS, Limit
-from wsaios.kernel.task import MODEL, HandlerVersion
+from wsaios.kernel.tasks.limit import MAX_AMOUNT, MILLION, TASKS, Limit
+from wsaios.kernel.tasks.task import MODEL, HandlerVersion
 
 
 class Supply(msgspec.Struct, frozen=True):

@@ -5,8 +5,8 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.inference.backend import OnAllowance
-from wsaios.kernel.limit import REQUESTS
-from wsaios.kernel.usage import TOKENS
+from wsaios.kernel.costs.usage import TOKENS
+from wsaios.kernel.tasks.limit import REQUESTS
 
 _HEADER: Final = "anthropic-ratelimit-{}-limit"
 _LARGEST: Final = 1e10

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.config.convert import key_path
-from wsaios.config.model_prefixes import as_written
-from wsaios.config.models import Api, ModelConfig
+from wsaios.config.sections.model_prefixes import as_written
+from wsaios.config.sections.models import Api, ModelConfig
 from wsaios.definitions.model_inputs import merge_params
 from wsaios.inference.anthropic.parameters import thinks
 from wsaios.inference.anthropic.requests import translate, unsupported_params

@@ -9,7 +9,7 @@ from hashlib import blake2b
 from typing import Final
 from urllib.parse import parse_qsl, urlsplit
 
-from wsaios.config.models import EndpointConfig
+from wsaios.config.sections.models import EndpointConfig
 
 _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 _VERSION_PARAMETERS: Final = frozenset({"api-version", "api_version", "version", "v"})

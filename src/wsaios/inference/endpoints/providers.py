@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from wsaios.config.models import ANTHROPIC, OPENAI, SYSTEM_ONE
+from wsaios.config.sections.models import ANTHROPIC, OPENAI, SYSTEM_ONE
 
 
 class Provider(NamedTuple):

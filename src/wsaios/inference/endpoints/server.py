@@ -13,8 +13,8 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 import msgspec
 
-from wsaios.config.models import KEY_SOURCES, OPENAI, EndpointConfig, ModelConfig, check_base_url, has_own_key
 from wsaios.config.secrets import add_secrets
+from wsaios.config.sections.models import KEY_SOURCES, OPENAI, EndpointConfig, ModelConfig, check_base_url, has_own_key
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.endpoints.api_key import (
     ApiKey,
@@ -26,7 +26,7 @@ from wsaios.inference.endpoints.api_key import (
 )
 from wsaios.inference.endpoints.providers import PROVIDERS, Provider
 from wsaios.inference.endpoints.renewed_key import RenewedKey
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.system.tls import client_context
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Final
 
-from wsaios.config.models import EndpointConfig
+from wsaios.config.sections.models import EndpointConfig
 from wsaios.inference.endpoints.prefixes import ReadPrefixes
 
 FAILURES_TO_OPEN: Final = 5

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import InvalidInput, InvalidLine
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.model import ApiRequest
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 ID_FIELD: Final = "custom_id"
 _AZURE_URLS: Final = {url.removeprefix("/v1"): url for url in INPUT_FIELDS}

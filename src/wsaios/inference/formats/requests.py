@@ -14,7 +14,7 @@ from wsaios.inference.formats.responses_api.requests import chat_defaults, check
 from wsaios.inference.formats.responses_api.to_chat import chat_body
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import ModelKind
+from wsaios.kernel.models.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ApiRequest, ModelInput
 
 CHAT: Final = "/v1/chat/completions"

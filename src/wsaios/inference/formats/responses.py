@@ -9,7 +9,7 @@ from typing import Any, Final
 from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, choices_of
 from wsaios.kernel.ports.model import ApiRequest, ModelOutput, UnusableAnswer
-from wsaios.kernel.stored_response import stored_response
+from wsaios.kernel.providers.stored_response import stored_response
 
 _BAD_REQUEST: Final = 400
 _SERVER_ERROR: Final = 500

@@ -7,7 +7,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from wsaios.config.models import TRANSFORMERS, Api, ModelConfig
+from wsaios.config.sections.models import TRANSFORMERS, Api, ModelConfig
 from wsaios.inference.backend import BATCH_SIZE, Backend, Revision
 from wsaios.inference.huggingface.kinds import SUPPORTED, Kind, UnsupportedModel, kind_of
 from wsaios.inference.worker.model import WorkerModel

@@ -4,7 +4,7 @@ from typing import Any
 
 from wsaios.definitions.label_starts import LabelStarts
 from wsaios.definitions.labels import is_multi_label, labels_in
-from wsaios.kernel.thinking import CLOSING_TAG, OPENING_TAG, split_thinking
+from wsaios.kernel.models.thinking import CLOSING_TAG, OPENING_TAG, split_thinking
 
 
 class FreeAnswer:

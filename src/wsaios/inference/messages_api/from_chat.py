@@ -11,8 +11,8 @@ from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_rea
 from wsaios.inference.messages_api.events import Event, block_events, ending_events, start_event
 from wsaios.inference.messages_api.turns import UNSIGNED, Block
 from wsaios.inference.openai.token_counts import counted
+from wsaios.kernel.models.thinking import ThinkingSplitter
 from wsaios.kernel.ports.model import UnusableAnswer
-from wsaios.kernel.thinking import ThinkingSplitter
 
 _STOP_REASONS: Final = {
     Ending.WHOLE: "end_turn",

@@ -2,7 +2,7 @@
 
 from typing import Any, Final, NamedTuple
 
-from wsaios.config.models import ANTHROPIC
+from wsaios.config.sections.models import ANTHROPIC
 from wsaios.inference.formats.model_rules import apply_rules, rules_of
 from wsaios.inference.formats.native_messages import NATIVE_REQUEST
 from wsaios.inference.formats.response_format import is_strict

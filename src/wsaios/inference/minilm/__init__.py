@@ -32,10 +32,10 @@ from wsaios.inference.minilm.encoder import WORDS, BertEncoder, Floats, Ids, Sha
 from wsaios.inference.minilm.tensor_file import TensorFile
 from wsaios.inference.nearest_label import KEPT_LABEL_SETS, Choice, LabelSet, label_texts
 from wsaios.inference.weights import BUILT_IN, MINILM, load_failure
-from wsaios.kernel.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
+from wsaios.kernel.batches.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ModelOutput
-from wsaios.kernel.views import CUT_PROMPT, UNREADABLE_PROMPT
+from wsaios.kernel.reports.views import CUT_PROMPT, UNREADABLE_PROMPT
 from wsaios.scheduler.service.learning.blas_threads import one_blas_thread
 
 DECIMALS: Final = 6

@@ -14,7 +14,7 @@ from wsaios.inference.formats.deltas import has_content
 from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_reason
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.token_counts import counted
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 

@@ -28,11 +28,11 @@ from wsaios.inference.openai.errors import (
     ConnectTimeout,
     ResponseTimeout,
 )
-from wsaios.inference.openai.finish_reasons import FinishHabits, StreamEnding, route_of
 from wsaios.inference.openai.pdf_parts import FILE_PART_REFUSED, reads_pdfs_as_images, with_pdfs_as_images
 from wsaios.inference.openai.rate_limit_headers import allowance_of
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of, event_of, list_or_document_of
-from wsaios.inference.openai.server_events import EventReader
+from wsaios.inference.openai.streams.finish_reasons import FinishHabits, StreamEnding, route_of
+from wsaios.inference.openai.streams.server_events import EventReader
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.kernel.ports.trace_context import current_trace

@@ -5,10 +5,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from wsaios.config.health import HealthConfig
-from wsaios.config.provider_hosts import is_on_own_network, is_providers_own
+from wsaios.config.addresses.provider_hosts import is_on_own_network, is_providers_own
+from wsaios.config.sections.health import HealthConfig
 from wsaios.inference.endpoints.server import Server
-from wsaios.inference.openai.server_software import context_window_in
+from wsaios.inference.openai.servers.server_software import context_window_in
 from wsaios.kernel.errors import ModelUnavailable
 
 _FRESH_S: Final = 30.0

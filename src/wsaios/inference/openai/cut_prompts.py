@@ -5,11 +5,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.config.models import EndpointConfig
+from wsaios.config.sections.models import EndpointConfig
 from wsaios.inference.endpoints.failover import Warn
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.batches.prompt_counts import is_round_context
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
-from wsaios.kernel.prompt_counts import is_round_context
 
 _SMALLEST_CONTEXT: Final = 128
 _LARGEST_CONTEXT: Final = 10**9

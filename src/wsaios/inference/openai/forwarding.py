@@ -13,15 +13,15 @@ from wsaios.inference.formats.model_rules import Rules, apply_rules
 from wsaios.inference.formats.native_messages import NATIVE_REQUEST
 from wsaios.inference.formats.requests import CHAT, RESPONSES
 from wsaios.inference.formats.rerank import RERANK
-from wsaios.inference.openai.adapter import Adapters
 from wsaios.inference.openai.answers import ranking_of, whole_response
-from wsaios.inference.openai.call_signatures import CallSignatures, Message, demands_signature
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.previewed_requests import PreviewedRequests
-from wsaios.inference.openai.relay import relay
-from wsaios.inference.openai.response_events import output_of, relay_events
 from wsaios.inference.openai.responses import ResponsesApi
-from wsaios.inference.openai.stream_options import CountedStreams
+from wsaios.inference.openai.servers.adapter import Adapters
+from wsaios.inference.openai.servers.call_signatures import CallSignatures, Message, demands_signature
+from wsaios.inference.openai.streams.relay import relay
+from wsaios.inference.openai.streams.response_events import output_of, relay_events
+from wsaios.inference.openai.streams.stream_options import CountedStreams
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from wsaios.kernel.limit import REQUESTS
-from wsaios.kernel.usage import TOKENS
+from wsaios.kernel.costs.usage import TOKENS
+from wsaios.kernel.tasks.limit import REQUESTS
 
 _NAMES: Final = {REQUESTS: "requests", TOKENS: "tokens"}
 _LARGEST: Final = 1e10

@@ -16,7 +16,7 @@ from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of, row_of
 from wsaios.inference.provider_batches.http import BatchHttp
-from wsaios.kernel.provider_batch import Job
+from wsaios.kernel.providers.provider_batch import Job
 
 LIMITS: Final = Limits(100_000, 256_000_000)
 _BATCHES: Final = "/messages/batches"

@@ -8,7 +8,7 @@ import msgspec
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.pdf_parts import with_way_round
-from wsaios.kernel.provider_batch import Job
+from wsaios.kernel.providers.provider_batch import Job
 
 CANCELLING: Final = frozenset({"cancelling", "canceling"})
 CLOCK_SKEW_S: Final = 900.0

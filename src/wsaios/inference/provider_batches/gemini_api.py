@@ -16,7 +16,7 @@ from wsaios.inference.openai.pdf_parts import with_pdfs_as_images
 from wsaios.inference.provider_batches.api import Limits, Search, Status, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
 from wsaios.inference.provider_batches.openai_api import response_in
-from wsaios.kernel.provider_batch import Job
+from wsaios.kernel.providers.provider_batch import Job
 
 KEY_HEADER: Final = "x-goog-api-key"
 LIMITS: Final = Limits(100_000, 500_000_000)

@@ -9,15 +9,15 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.config.models import ANTHROPIC, EndpointConfig
+from wsaios.config.sections.models import ANTHROPIC, EndpointConfig
 from wsaios.engines.provider.classify import cause_of, is_budget_spent
 from wsaios.inference.endpoints.api_key import ApiKey, public_url
 from wsaios.inference.endpoints.failover import origin_of
 from wsaios.inference.endpoints.providers import PROVIDERS
 from wsaios.inference.endpoints.server import Server, server_of
-from wsaios.inference.openai.adapter import Adapter
 from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.openai.pdf_parts import is_gemini
+from wsaios.inference.openai.servers.adapter import Adapter
 from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.provider_batches.gemini_api import KEY_HEADER, GeminiBatches
@@ -26,8 +26,8 @@ from wsaios.inference.provider_batches.name_fallback import BatchNameFallback
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
 from wsaios.inference.provider_batches.queue_quota import QueueQuotas
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.answer_index import Origin
-from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of, stops_at_spent_budget
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.batches.batch_definition import BatchDefinition, Stop, definition_of, stops_at_spent_budget
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import ModelUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.ids import encode
@@ -35,8 +35,8 @@ from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import ActOnJob
 from wsaios.kernel.ports.job_actions import JobAction, StopSending, UpdateJob
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.provider_batch import Job
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.providers.provider_batch import Job
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.records import RecordService

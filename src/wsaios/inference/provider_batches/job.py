@@ -24,8 +24,8 @@ from wsaios.kernel.errors import ModelUnavailable, NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Cause, Report, Returned
 from wsaios.kernel.ports.job_actions import UpdateJob
-from wsaios.kernel.provider_batch import JOB_ROWS, PREPARING, UNCONFIRMED, Job
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.providers.provider_batch import JOB_ROWS, PREPARING, UNCONFIRMED, Job
+from wsaios.kernel.storage.record import RecordChange
 
 LISTING_DELAY_S: Final = 300.0
 """How long a batch must stay missing from the provider's list, or its output from the batch, to be taken not to exist.

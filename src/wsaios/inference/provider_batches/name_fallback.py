@@ -10,7 +10,7 @@ from wsaios.inference.openai.name_fallback import lacks_route_or_model, may_need
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.provider_batch import Job
+from wsaios.kernel.providers.provider_batch import Job
 
 
 class _Choice(Enum):

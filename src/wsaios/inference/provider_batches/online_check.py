@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.models import OPENAI
+from wsaios.config.sections.models import OPENAI
 from wsaios.definitions.provider_batch_options import ANSWER_LIMITS
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.endpoints.providers import PROVIDERS

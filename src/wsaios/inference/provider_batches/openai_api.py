@@ -16,7 +16,7 @@ from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of
 from wsaios.inference.provider_batches.http import BatchHttp
-from wsaios.kernel.provider_batch import Job
+from wsaios.kernel.providers.provider_batch import Job
 
 _MEGABYTE: Final = 1_000_000
 _TOKEN_KEY: Final = "wsaios_token"  # noqa: S105  # the name of a field

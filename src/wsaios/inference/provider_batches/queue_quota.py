@@ -10,8 +10,8 @@ import msgspec
 
 from wsaios.inference.openai.errors import ApiError
 from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
-from wsaios.kernel.provider_batch import Job
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.providers.provider_batch import Job
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.service.storage.records import RecordService
 
 _QUEUE_FULL: Final = re.compile(r"token_limit_exceeded|enqueued|processing queue|queued", re.IGNORECASE)

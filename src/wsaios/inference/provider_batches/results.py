@@ -17,13 +17,13 @@ from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
 from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
 from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRow, SentRows, attempt_of
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
+from wsaios.kernel.costs.prices import BATCH_TIER
+from wsaios.kernel.costs.usage import Charge
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Cause, Report, Returned
 from wsaios.kernel.ports.job_actions import StopSending
-from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.provider_batch import Job
-from wsaios.kernel.usage import Charge
+from wsaios.kernel.providers.provider_batch import Job
 
 _COMMIT_ROWS: Final = 500
 _COMMIT_BYTES: Final = 4 << 20

@@ -20,7 +20,6 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.model_rules import apply_rules
 from wsaios.inference.formats.requests import RESPONSES, plain_request
 from wsaios.inference.formats.response_format import response_formats
-from wsaios.inference.openai.adapter import Adapter, explained, outline_of
 from wsaios.inference.openai.answers import (
     is_void,
     piece_of,
@@ -32,6 +31,7 @@ from wsaios.inference.openai.answers import (
 )
 from wsaios.inference.openai.errors import ApiError, UnsupportedAttachment
 from wsaios.inference.openai.model import delivered
+from wsaios.inference.openai.servers.adapter import Adapter, explained, outline_of
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.serving.cache import shared
 from wsaios.inference.serving.calls import Answer
@@ -41,11 +41,11 @@ from wsaios.inference.serving.meter import Meter
 from wsaios.inference.serving.results import checked_answer, result_of, with_float32_vector, with_thinking
 from wsaios.inference.serving.structured import judged, may_refuse_format
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.costs.usage import Charge
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, ProgressReport, Report, Returned
 from wsaios.kernel.ports.job_actions import RowSize
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.provider_batch import Job, Ref
-from wsaios.kernel.usage import Charge
+from wsaios.kernel.providers.provider_batch import Job, Ref
 
 _EMBEDDINGS: Final = "/embeddings"
 _STREAMING: Final = ("stream", "stream_options")

@@ -17,7 +17,7 @@ from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Barrier
 from wsaios.kernel.ports.job_actions import AdoptRows
-from wsaios.kernel.provider_batch import JOB_ROWS, Job
+from wsaios.kernel.providers.provider_batch import JOB_ROWS, Job
 from wsaios.scheduler.service.posting import post
 
 _LEAST_GRACE_S: Final = 5.0

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.config.models import OPENAI
+from wsaios.config.sections.models import OPENAI
 from wsaios.engines.invoke.arguments import Unfit, arguments_of
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import raised, returned
@@ -35,14 +35,14 @@ from wsaios.inference.provider_batches.queue_quota import QueueQuota, is_queue_f
 from wsaios.inference.provider_batches.rows import Line, line_for
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.results import result_of, with_thinking
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput, MissingExtra, ModelUnavailable, NotRunning
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Attempt, Cause, Report, Returned
 from wsaios.kernel.ports.job_actions import Admission, OpenJob, ReportRows, StartOnline, StopSending, WantRows
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
-from wsaios.kernel.provider_batch import Job, Ref
-from wsaios.scheduler.core.dispatch.first_rows import FIRST_ROWS
+from wsaios.kernel.providers.provider_batch import Job, Ref
+from wsaios.scheduler.core.dispatch.outages.first_rows import FIRST_ROWS
 
 LINGER_S: Final = 0.2
 """How long to wait for more rows when none is ready. Retries and later stages wait longer: they arrive one by one."""

@@ -8,8 +8,8 @@ from wsaios.definitions.model_inputs import estimate_tokens
 from wsaios.inference.formats.requests import outputs_of
 from wsaios.inference.serving.sent_requests import SentRequests
 from wsaios.inference.weights import BUILT_IN
+from wsaios.kernel.costs.prices import BATCH_TIER, PriceList
 from wsaios.kernel.ports.model import ModelInput
-from wsaios.kernel.prices import BATCH_TIER, PriceList
 
 ASSUMED_AVOIDED: Final = 0.5
 """The share of the rows that a cheap model is assumed to answer. Only a run can show the real one."""

@@ -9,13 +9,13 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from wsaios.config.model_prefixes import other_reading
-from wsaios.config.models import ModelConfig, name_on_server
+from wsaios.config.sections.model_prefixes import other_reading
+from wsaios.config.sections.models import ModelConfig, name_on_server
 from wsaios.inference.endpoints.failover import endpoint_id
 from wsaios.inference.endpoints.server import endpoints_of
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import fingerprint, model_identity, model_revision
-from wsaios.kernel.reuse import Endpoint, Serving
+from wsaios.kernel.batches.reuse import Endpoint, Serving
 from wsaios.scheduler.service.reuse.digests import fingerprint_with
 
 _ROW_SETTINGS: Final = ("system", "params", "schema")

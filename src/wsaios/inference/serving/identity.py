@@ -9,12 +9,12 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from wsaios.config.model_prefixes import other_reading
-from wsaios.config.models import EndpointConfig, ModelConfig, name_on_server
-from wsaios.engines.invoke.code_digest import source_digests
+from wsaios.config.sections.model_prefixes import other_reading
+from wsaios.config.sections.models import EndpointConfig, ModelConfig, name_on_server
+from wsaios.engines.invoke.code.code_digest import source_digests
 from wsaios.inference.endpoints.server import endpoints_of
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.kernel.reuse import Serving
+from wsaios.kernel.batches.reuse import Serving
 
 _CHOICE: Final = "choice:"
 

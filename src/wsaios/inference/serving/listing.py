@@ -5,15 +5,15 @@ import time
 import msgspec
 
 from wsaios.config.file import Config
-from wsaios.config.models import ON_SERVER, ModelConfig, name_on_server
-from wsaios.config.prices import all_in_dollars
+from wsaios.config.sections.models import ON_SERVER, ModelConfig, name_on_server
+from wsaios.config.sections.prices import all_in_dollars
 from wsaios.inference.endpoints.api_key import public_url
 from wsaios.inference.endpoints.server import endpoints_of
 from wsaios.inference.models import downloaded
 from wsaios.inference.serving.pricing import own_price, provider_price
 from wsaios.inference.weights import BUILT_IN, pull_command
-from wsaios.kernel.prices import PriceList, format_price
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.costs.prices import PriceList, format_price
+from wsaios.kernel.tasks.task import MODEL
 
 
 class ListedModel(msgspec.Struct, frozen=True):

@@ -13,15 +13,15 @@ from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.endpoints.failover import on_unanswered
 from wsaios.inference.formats.endings import may_be_incomplete
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
-from wsaios.inference.openai.streamed_answer import StreamedAnswer, on_answer_started
+from wsaios.inference.openai.streams.streamed_answer import StreamedAnswer, on_answer_started
 from wsaios.inference.openai.token_counts import counted
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.estimates import estimate_earlier_calls, estimate_input, estimate_output
 from wsaios.inference.serving.pricing import AnsweredPrices
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.costs.prices import BATCH_TIER
+from wsaios.kernel.costs.usage import BILLION, Charge, Spend
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.usage import BILLION, Charge, Spend
 
 _MAX_TOKENS: Final = 10**9
 _NAME_CHARS: Final = 64

@@ -1,7 +1,7 @@
 """How many calls of a model are kept free for online calls."""
 
-from wsaios.config.models import ModelConfig
-from wsaios.kernel.limit import default_reserve
+from wsaios.config.sections.models import ModelConfig
+from wsaios.kernel.tasks.limit import default_reserve
 
 
 def online_calls(config: ModelConfig, running: int, *, remote: bool) -> int:

@@ -6,15 +6,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.file import Config
-from wsaios.config.model_prefixes import as_written
-from wsaios.config.models import OPENAI, EndpointConfig, ModelConfig, name_on_server
-from wsaios.config.prices import Price
+from wsaios.config.sections.model_prefixes import as_written
+from wsaios.config.sections.models import OPENAI, EndpointConfig, ModelConfig, name_on_server
+from wsaios.config.sections.prices import Price
 from wsaios.inference.endpoints.failover import endpoint_id
 from wsaios.inference.formats.model_rules import rules_of
 from wsaios.inference.published_prices import installed, is_public, published_price
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.costs.prices import PriceList
 from wsaios.kernel.extras import install_command
-from wsaios.kernel.prices import PriceList
 
 _CACHE_WRITE_FACTOR: Final = 1.25
 _MAX_ORIGINS: Final = 1000

@@ -13,8 +13,9 @@ from typing import Any, Final, TypeVar, cast
 import msgspec
 
 from wsaios.config.file import Config
-from wsaios.config.model_prefixes import as_written, declared_model, with_backend
-from wsaios.config.models import (
+from wsaios.config.files.schema_file import read_schema
+from wsaios.config.sections.model_prefixes import as_written, declared_model, with_backend
+from wsaios.config.sections.models import (
     ANTHROPIC,
     KEY_SOURCES,
     LOCAL_FORM,
@@ -28,8 +29,7 @@ from wsaios.config.models import (
     model_config,
     name_on_server,
 )
-from wsaios.config.prices import Price, all_in_dollars, check_one_currency
-from wsaios.config.schema_file import read_schema
+from wsaios.config.sections.prices import Price, all_in_dollars, check_one_currency
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.backend import Backend, KeyFunction
@@ -51,9 +51,9 @@ from wsaios.inference.serving.pricing import own_price, provider_price, why_unpr
 from wsaios.inference.serving.stored_responses import StoredResponses
 from wsaios.inference.system_one.model import SystemOneModel
 from wsaios.inference.weights import BUILT_IN, names_built_in
+from wsaios.kernel.costs.prices import PriceList, format_price
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.prices import PriceList, format_price
 from wsaios.scheduler.api.records import Records
 
 _Keyed = TypeVar("_Keyed", ModelConfig, EndpointConfig)

@@ -11,8 +11,8 @@ from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.refusals import LESS_REASONING
 from wsaios.inference.serving.calls import Answer
 from wsaios.kernel.codec.vectors import as_float32
+from wsaios.kernel.models.thinking import split_thinking
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.thinking import split_thinking
 
 _QUOTED_CHARS: Final = 1000
 _THINKING_CHARS: Final = 1 << 20

@@ -2,12 +2,12 @@
 
 from typing import Any, Final, NamedTuple
 
-from wsaios.config.models import OPENAI
+from wsaios.config.sections.models import OPENAI
 from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.inference.formats.model_rules import UNKNOWN, apply_rules, rules_of
 from wsaios.inference.formats.requests import CHAT, plain_request
 from wsaios.inference.formats.response_format import response_formats
-from wsaios.inference.openai.breakpoints import is_plain, is_short, places_of, with_breakpoints
+from wsaios.inference.openai.servers.breakpoints import is_plain, is_short, places_of, with_breakpoints
 from wsaios.inference.shared_starts import SharedStarts
 from wsaios.kernel.ports.model import ModelInput
 

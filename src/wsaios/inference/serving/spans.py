@@ -7,11 +7,11 @@ from collections.abc import Sequence
 
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.meter import safe_count, safe_name
+from wsaios.kernel.monitoring.trace import TraceContext, parse_traceparent
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.kernel.ports.span import Attributes, Emit, Span
 from wsaios.kernel.ports.trace_context import enter_span
-from wsaios.kernel.trace import TraceContext, parse_traceparent
 
 
 class ModelSpans:

@@ -19,7 +19,7 @@ from wsaios.inference.formats.responses_api.references import confined, created_
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.model import ApiRequest, ErrorResponse, ModelInput, ModelOutput
-from wsaios.kernel.record import Record
+from wsaios.kernel.storage.record import Record
 from wsaios.scheduler.api.call_rules import RESPONSE_IDS
 from wsaios.scheduler.api.records import Records
 

@@ -18,9 +18,9 @@ from wsaios.inference.formats.response_format import response_formats
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer, checked_fields
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput, UnusableAnswer
-from wsaios.kernel.views import ANSWER_CUT_OFF
+from wsaios.kernel.reports.views import ANSWER_CUT_OFF
 
 _REMEMBERED_SCHEMAS: Final = 1000
 _BAD_PARAMETER: Final = (400, 422, 501)

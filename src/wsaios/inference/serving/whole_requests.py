@@ -15,7 +15,7 @@ from wsaios.inference.formats.responses import response_of
 from wsaios.inference.formats.responses_api.from_chat import translated
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import ModelKind
+from wsaios.kernel.models.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ApiRequest, ModelInput, ModelOutput, UnusableAnswer
 
 

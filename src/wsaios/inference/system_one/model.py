@@ -1,7 +1,7 @@
 """A decision model behind the System One protocol."""
 
 from wsaios.config.convert import key_path
-from wsaios.config.models import Api, ModelConfig
+from wsaios.config.sections.models import Api, ModelConfig
 from wsaios.definitions.decision_models import check_decision_params
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.endpoints.failover import CauseOf, Warn, answered_by

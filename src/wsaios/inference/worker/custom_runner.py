@@ -5,7 +5,7 @@ import pkgutil
 import sys
 from typing import Any
 
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.worker.child import Call
 from wsaios.kernel.ports.model import ModelOutput

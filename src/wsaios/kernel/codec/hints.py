@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.codec.records import SCALARS, field_names, field_value, fields_set, fields_with_own_form
+from wsaios.kernel.stored_modules import stored_module
 
 _VALUE: Final = "value"
 
@@ -116,4 +117,4 @@ def _add(value: Any, table: dict[_Entry, int]) -> int:
     # A serializer may reorder or replace what a field holds, so that its hints would describe other values.
     skipped = fields_with_own_form(kind)
     fields = _add_fields({key: field_value(value, name) for key, name in names.items() if name not in skipped}, table)
-    return table.setdefault(_Entry(kind.__module__, kind.__qualname__, unset, fields), len(table) + 1)
+    return table.setdefault(_Entry(stored_module(kind.__module__), kind.__qualname__, unset, fields), len(table) + 1)

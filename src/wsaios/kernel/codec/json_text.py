@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 from wsaios.kernel.codec.library_values import to_builtin
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 MAX_DEPTH: Final = 100
 USE_REFERENCE: Final = "store it elsewhere and pass a reference to it"

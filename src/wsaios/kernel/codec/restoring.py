@@ -14,6 +14,7 @@ from msgspec.structs import force_setattr
 from wsaios.kernel.codec.hints import NO_HINT, Hint
 from wsaios.kernel.codec.records import ROOT, SCALARS, field_names, field_types, field_value, fields_set
 from wsaios.kernel.codec.typed import converter_of, members
+from wsaios.kernel.stored_modules import stored_module
 
 
 def restored(value: Any, plain: Any, options: Sequence[Any], hint: Hint) -> Any:
@@ -40,7 +41,7 @@ def _own_class(options: Sequence[Any], hint: Hint) -> Any:
     """Return the option that is the sender's class, or None. A script's module has another name on its workers."""
     named = [option for option in options if getattr(option, "__qualname__", None) == hint.name]
     if len(named) > 1:
-        named = [option for option in named if option.__module__ == hint.module]
+        named = [option for option in named if stored_module(option.__module__) == hint.module]
     return named[0] if len(named) == 1 else None
 
 

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.state_value import StateKey, StateValue
+from wsaios.kernel.goals.state_value import StateKey, StateValue
 
 Component = Literal["state", "relations", "rules"]
 _READS: Final = {

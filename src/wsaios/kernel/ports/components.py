@@ -10,7 +10,7 @@ from wsaios.kernel.goals.goal import Goal, GoalState, GoalView, Progress
 from wsaios.kernel.ports.change import Change
 from wsaios.kernel.ports.rules import RelationReader, StateReader, Verdict
 from wsaios.kernel.ports.search import Samplers
-from wsaios.kernel.trigger import TriggerParsers
+from wsaios.kernel.workflows.trigger import TriggerParsers
 
 PROGRESS: Final = "progress"
 """The fact component under which the goal loop stores each goal's progress."""

@@ -6,7 +6,7 @@ from typing import Final, Literal
 import msgspec
 
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import MODEL, Batch, Shard
+from wsaios.kernel.tasks.task import MODEL, Batch, Shard
 
 ID_MAX: Final = (1 << 63) - 1
 OutcomeIndex = Literal["none", "unsuccessful", "id", "end"]

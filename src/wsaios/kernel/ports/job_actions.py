@@ -2,10 +2,10 @@
 
 import msgspec
 
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.ports.engine import Report
-from wsaios.kernel.provider_batch import Job, Ref
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.providers.provider_batch import Job, Ref
+from wsaios.kernel.storage.record import RecordChange
 
 
 class RowSize(msgspec.Struct, frozen=True, gc=False):

@@ -5,7 +5,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
 
 UNSUPPORTED: Final = "Unsupported"
 """The kind of a failure that shows that the model would refuse the other rows of the batch too."""

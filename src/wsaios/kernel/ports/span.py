@@ -5,7 +5,7 @@ from typing import Literal
 
 import msgspec
 
-from wsaios.kernel.trace import TraceContext
+from wsaios.kernel.monitoring.trace import TraceContext
 
 Attributes = dict[str, str | int | float | list[str]]
 

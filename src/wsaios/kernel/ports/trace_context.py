@@ -9,8 +9,8 @@ from contextvars import ContextVar
 from functools import lru_cache
 from typing import Any, Final
 
+from wsaios.kernel.monitoring.trace import TraceContext, parse_traceparent
 from wsaios.kernel.ports.engine import Attempt
-from wsaios.kernel.trace import TraceContext, parse_traceparent
 
 _CURRENT: Final[ContextVar[TraceContext | None]] = ContextVar("wsaios_trace", default=None)
 # The unsampled rows of a batch all have the same value.

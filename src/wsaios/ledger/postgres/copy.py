@@ -10,14 +10,14 @@ from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.ledger.ownership import current_holder
+from wsaios.ledger.leadership import current_holder
 from wsaios.ledger.postgres.commit import check_epoch, rollback
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.driver.bridge import Bridge
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
 from wsaios.ledger.postgres.driver.session import Session, named
+from wsaios.ledger.postgres.leadership import LockAcquirer, ReconnectGrace
 from wsaios.ledger.postgres.ledger import PostgresLedger
-from wsaios.ledger.postgres.ownership import LockAcquirer, ReconnectGrace
 from wsaios.ledger.postgres.partitions import BY_DAY, make_for
 from wsaios.ledger.postgres.schema import require, upgrade, version_of
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of

@@ -7,11 +7,11 @@ import msgspec
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.intake import NOT_ADMITTED, IntakeBatch, IntakeKind, IntakeRecord, IntakeRows, IntakeTask
 from wsaios.kernel.ports.ledger import Payload, TaskView
-from wsaios.kernel.stage import put_stages
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, NewTask, Shard, Task, new_body, priority_class_of
+from wsaios.kernel.tasks.intake import NOT_ADMITTED, IntakeBatch, IntakeKind, IntakeRecord, IntakeRows, IntakeTask
+from wsaios.kernel.tasks.stage import put_stages
+from wsaios.kernel.tasks.task import Batch, BatchState, NewTask, Shard, Task, new_body, priority_class_of
 from wsaios.ledger.postgres.driver.session import Session
 
 _CALLS: Final = msgspec.msgpack.Decoder(list[IntakeTask])

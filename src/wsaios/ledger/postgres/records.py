@@ -6,10 +6,10 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.batch_meta import Meta
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
-from wsaios.kernel.run import Run, StepRow
-from wsaios.kernel.task import Batch, Body, Failure, Outcome, Shard, Task
+from wsaios.kernel.storage.batch_meta import Meta
+from wsaios.kernel.tasks.task import Batch, Body, Failure, Outcome, Shard, Task
+from wsaios.kernel.workflows.run import Run, StepRow
 from wsaios.ledger.prepared import payload_of
 
 _BODIES: Final = msgspec.json.Decoder(list[Body])

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
-from wsaios.kernel.task import Batch, BatchState, Failure, Task
+from wsaios.kernel.tasks.task import Batch, BatchState, Failure, Task
 from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, entry_changes, record_changes
 
 PURGE_CHOOSE: Final = "purge_choose"

@@ -7,7 +7,7 @@ from typing import Any, Final
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.postgres.ownership import ReconnectGrace, claim_of
+from wsaios.ledger.postgres.leadership import ReconnectGrace, claim_of
 
 _UNMADE_PAUSE_S: Final = 1.0
 _POLL_GAP_S: Final = 2.0

@@ -12,8 +12,8 @@ from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
+from wsaios.ledger.leadership import OwnerLock, current_holder
 from wsaios.ledger.location import Location
-from wsaios.ledger.ownership import OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.connection import connect, translated
 from wsaios.ledger.sqlite.schema import require, upgrade, version_of

@@ -17,9 +17,9 @@ from msgspec.structs import asdict
 from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
-from wsaios.kernel.task import Batch, Shard, Task
+from wsaios.kernel.tasks.task import Batch, Shard, Task
+from wsaios.ledger.leadership import Holder, OwnerLock, current_holder
 from wsaios.ledger.location import locate
-from wsaios.ledger.ownership import Holder, OwnerLock, current_holder
 from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ledger.sqlite.commit import CommitWriter
 from wsaios.ledger.sqlite.connection import (

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable
+from wsaios.ledger.leadership import OwnerLock, current_holder
 from wsaios.ledger.location import Location, files_of, resolve_path
-from wsaios.ledger.ownership import OwnerLock, current_holder
 from wsaios.ledger.sqlite.backup import Advance, backup
 from wsaios.ledger.sqlite.connection import connect_reader, translated
 from wsaios.ledger.sqlite.schema import version_of

@@ -5,8 +5,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from wsaios.ledger.leadership import is_locked
 from wsaios.ledger.location import Location
-from wsaios.ledger.ownership import is_locked
 from wsaios.ledger.sqlite.connection import connect_reader, translated
 from wsaios.ledger.statements import statements
 

@@ -6,8 +6,8 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
-from wsaios.kernel.alert import Action, ActionKind, Alert
-from wsaios.kernel.views import moment
+from wsaios.kernel.monitoring.alert import Action, ActionKind, Alert
+from wsaios.kernel.reports.views import moment
 from wsaios.monitoring.alerts.source import Condition
 
 

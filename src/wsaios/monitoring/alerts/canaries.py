@@ -4,10 +4,10 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable
 from typing import Final
 
-from wsaios.config.alerts import DegradeConfig
-from wsaios.kernel.alert import Rollback
-from wsaios.kernel.rollout import Rollout
-from wsaios.kernel.run import Published, Run, RunState
+from wsaios.config.sections.alerts import DegradeConfig
+from wsaios.kernel.monitoring.alert import Rollback
+from wsaios.kernel.workflows.rollout import Rollout
+from wsaios.kernel.workflows.run import Published, Run, RunState
 
 _RUNS: Final = 100
 _VERSIONS: Final = 1000

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.alerts import AlertsConfig, DegradeConfig
-from wsaios.kernel.alert import ActionKind, Degradation, Rollback
+from wsaios.config.sections.alerts import AlertsConfig, DegradeConfig
+from wsaios.kernel.monitoring.alert import ActionKind, Degradation, Rollback
 from wsaios.monitoring.alerts.alerts import AlertLog
 from wsaios.monitoring.alerts.scaling import Scaled
 from wsaios.monitoring.alerts.source import Condition

@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from wsaios.config.alerts import RULES, AlertsConfig, ScaleConfig
-from wsaios.kernel.views import about, amount
+from wsaios.config.sections.alerts import RULES, AlertsConfig, ScaleConfig
+from wsaios.kernel.reports.views import about, amount
 from wsaios.monitoring.alerts.alerts import AlertLog
 from wsaios.monitoring.alerts.source import Condition, LaneSample, Sample
 

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.alert import Alert
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.monitoring.alert import Alert
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.monitoring.alerts.degrading import Degraded
 from wsaios.monitoring.alerts.scaling import Scaled
 from wsaios.scheduler.service.admin.alerts import ALERTS, FIRING, RESOLVED, firing_alerts

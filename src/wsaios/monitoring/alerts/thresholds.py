@@ -4,8 +4,8 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from wsaios.config.alerts import RULES, AlertsConfig
-from wsaios.kernel.alert import Alert
+from wsaios.config.sections.alerts import RULES, AlertsConfig
+from wsaios.kernel.monitoring.alert import Alert
 from wsaios.monitoring.alerts.source import Condition, LaneSample, Sample, Source
 
 _AGREEING: Final = 0.8

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.anomalies import FailuresConfig
+from wsaios.config.sections.anomalies import FailuresConfig
 from wsaios.monitoring.alerts.source import Condition
 from wsaios.monitoring.anomalies.statistics import Recent
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Final
 
-from wsaios.config.anomalies import ForecastConfig
+from wsaios.config.sections.anomalies import ForecastConfig
 from wsaios.monitoring.alerts.source import Condition, LaneSample
 from wsaios.monitoring.anomalies.lstm import Lstm, Weights
 from wsaios.monitoring.anomalies.residuals import Residuals, Smoothing

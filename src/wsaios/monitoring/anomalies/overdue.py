@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from wsaios.config.anomalies import OverdueConfig
+from wsaios.config.sections.anomalies import OverdueConfig
 from wsaios.kernel.ids import Prefix, encode
-from wsaios.kernel.views import about
+from wsaios.kernel.reports.views import about
 from wsaios.monitoring.alerts.source import Condition
 from wsaios.monitoring.anomalies.statistics import Baseline, Recent
 

@@ -13,7 +13,7 @@ import msgspec
 
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 from wsaios.monitoring.anomalies.series import Series
 from wsaios.tables.formats.dates import date_parts, parse_datetime
 from wsaios.tables.formats.mapping import missing_column

@@ -3,7 +3,7 @@
 import math
 from typing import Final, NamedTuple, Protocol
 
-from wsaios.config.anomalies import ForecastConfig
+from wsaios.config.sections.anomalies import ForecastConfig
 from wsaios.monitoring.anomalies.statistics import Baseline, Streak
 
 WARM_UP_STEPS: Final = 30

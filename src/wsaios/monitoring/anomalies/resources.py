@@ -7,7 +7,7 @@ high, and exceed the baseline by a margin that matters.
 from collections.abc import Iterable, Iterator
 from typing import Final, Literal, NamedTuple
 
-from wsaios.config.anomalies import ResourcesConfig
+from wsaios.config.sections.anomalies import ResourcesConfig
 from wsaios.monitoring.alerts.source import Condition
 from wsaios.monitoring.anomalies.statistics import Baseline, Recent, Streak
 

@@ -6,7 +6,7 @@ from itertools import groupby
 
 import msgspec
 
-from wsaios.config.anomalies import MIN_TRAINING_STEPS, ForecastConfig, require_torch
+from wsaios.config.sections.anomalies import MIN_TRAINING_STEPS, ForecastConfig, require_torch
 from wsaios.kernel.errors import InvalidInput
 from wsaios.monitoring.anomalies.lstm import Lstm
 from wsaios.monitoring.anomalies.residuals import WARM_UP_STEPS, Forecaster, Residuals, Smoothing

@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
-from wsaios.config.anomalies import AnomaliesConfig
+from wsaios.config.sections.anomalies import AnomaliesConfig
 from wsaios.kernel.ports.events import Closed
-from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import State
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
+from wsaios.kernel.workflows.run import Run, RunState
 from wsaios.monitoring.alerts.source import Condition, Sample, Source
 from wsaios.monitoring.anomalies.failures import Failures
 from wsaios.monitoring.anomalies.lane_forecasts import LaneForecasts, Train

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 import aiohttp
 import msgspec
 
-from wsaios.kernel.alert import Alert, AlertList
+from wsaios.kernel.monitoring.alert import Alert, AlertList
 from wsaios.monitoring.loadtest.results import Event, Reading
 
 _T = TypeVar("_T")

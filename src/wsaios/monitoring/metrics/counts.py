@@ -12,9 +12,9 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.costs.usage import BY_TENANT, NOTHING, Spend, Subtotal
 from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.states import State
-from wsaios.kernel.usage import BY_TENANT, NOTHING, Spend, Subtotal
 
 BOUNDS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600)
 RUN_BOUNDS_S: Final = (0.1, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 1800, 3600, 7200, 21_600, 86_400, 604_800)

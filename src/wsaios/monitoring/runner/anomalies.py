@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.anomalies import AnomaliesConfig
+from wsaios.config.sections.anomalies import AnomaliesConfig
 from wsaios.kernel.ports.events import Effects
-from wsaios.kernel.run import Run
+from wsaios.kernel.workflows.run import Run
 from wsaios.monitoring.alerts.source import Condition, Sample, Source
 from wsaios.monitoring.anomalies.process_usage import ProcessUsage
 from wsaios.monitoring.anomalies.resources import Usage

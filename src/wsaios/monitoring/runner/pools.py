@@ -10,15 +10,15 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.alerts import ScaleConfig
 from wsaios.config.convert import key_path
+from wsaios.config.sections.alerts import ScaleConfig
+from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.engines.invoke.failures import message_of
-from wsaios.engines.invoke.handler_import import import_function
 from wsaios.engines.program import run_program
 from wsaios.engines.remote.transport import WorkerPool
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.kernel.ports.events import LaneRegistered
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 from wsaios.monitoring.alerts.scaling import PoolSize
 from wsaios.scheduler.runtime.call_thread import CallThread
 

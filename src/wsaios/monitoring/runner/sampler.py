@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.ports.events import Closed, Effects
 from wsaios.kernel.ports.filters import ID_MAX
-from wsaios.kernel.task import Shard
+from wsaios.kernel.tasks.task import Shard
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.source import LaneSample, RunningTask, Sample, Source
 from wsaios.monitoring.runner.batch_progress import BatchProgress

@@ -11,14 +11,14 @@ import msgspec
 
 from wsaios.bootstrap.settings import private_hosts
 from wsaios.bootstrap.wiring import Wiring
-from wsaios.config.alerts import WebhookConfig
 from wsaios.config.redaction import REDACTED
+from wsaios.config.sections.alerts import WebhookConfig
 from wsaios.engines.callback import TIMEOUT_S, keys_of, signed
 from wsaios.engines.private_hosts import ALL_HOSTS
-from wsaios.kernel.alert import Alert
 from wsaios.kernel.errors import InvalidInput, WsaiosError
-from wsaios.kernel.record import Record, RecordChange
-from wsaios.kernel.views import moment
+from wsaios.kernel.monitoring.alert import Alert
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.storage.record import Record, RecordChange
 from wsaios.scheduler.service.admin.alerts import ALERTS
 
 _OUTBOX: Final = "outbox/"

@@ -9,8 +9,8 @@ from contextvars import ContextVar
 from typing import Final
 
 from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.monitoring.trace import TraceContext
 from wsaios.kernel.ports.span import Span
-from wsaios.kernel.trace import TraceContext
 from wsaios.kernel.version import __version__
 
 try:

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.costs.usage import BILLION
+from wsaios.kernel.functions.durable import StepRecord
 from wsaios.kernel.ids import encode
+from wsaios.kernel.monitoring.trace import TraceContext
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.ports.span import Attributes, Span
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Entry, Flag, Task
-from wsaios.kernel.trace import TraceContext
-from wsaios.kernel.usage import BILLION
+from wsaios.kernel.tasks.task import Body, Entry, Flag, Task
 
 _WAITS: Final = {State.READY: "queue", State.RETRYING: "backoff"}
 _FAILED: Final = frozenset({State.FAILED, State.LOST, State.EXPIRED})

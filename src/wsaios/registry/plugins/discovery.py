@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.plugins import PluginsConfig
+from wsaios.config.sections.plugins import PluginsConfig
 from wsaios.kernel.errors import InvalidInput
 from wsaios.registry.plugins.manifest import Plugin, read_manifest
 

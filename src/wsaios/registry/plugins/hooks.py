@@ -9,16 +9,16 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.config.plugins import PluginsConfig
+from wsaios.config.sections.plugins import PluginsConfig
 from wsaios.definitions.callbacks import ended_message
 from wsaios.engines.program import run_program
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.ports.events import Closed, Effects
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.ports.telemetry import HookCounts
+from wsaios.kernel.reports.views import moment
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag
-from wsaios.kernel.views import moment
+from wsaios.kernel.tasks.task import Flag
 from wsaios.registry.plugins.manifest import Hook, Plugin
 from wsaios.system import processes
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.file import Config
-from wsaios.engines.invoke.handler_import import import_function
-from wsaios.kernel.alert import Alert
+from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.monitoring.alert import Alert
 from wsaios.kernel.ports.telemetry import HookCounts
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.config.convert import convert
-from wsaios.config.documents import read_document
+from wsaios.config.files.documents import read_document
 from wsaios.definitions.workflow.finding import Findings
 from wsaios.definitions.workflow.formats.yaml_text import read_yaml
 from wsaios.kernel.errors import InputError, InvalidInput, MissingExtra

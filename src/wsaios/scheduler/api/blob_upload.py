@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from wsaios.kernel.blobs import Blob
+from wsaios.kernel.storage.blobs import Blob
 from wsaios.scheduler.requests import PutBlob, Request
 from wsaios.scheduler.service.storage.blobs import PART_BYTES
 

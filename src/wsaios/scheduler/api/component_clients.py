@@ -5,9 +5,9 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from wsaios.kernel.goals.state_value import StateKey, StateValue
 from wsaios.kernel.ports.component_calls import Component, call_of
 from wsaios.kernel.ports.rules import RuleView
-from wsaios.kernel.state_value import StateKey, StateValue
 from wsaios.scheduler.requests import CallComponent, Request
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from wsaios.definitions.calls import check_name, seconds
 from wsaios.kernel.errors import LockLost, RateLimited, WsaiosError
-from wsaios.kernel.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
+from wsaios.kernel.tasks.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
 from wsaios.scheduler.requests import LockAct, Request
 
 LEASE_S: Final = 30.0

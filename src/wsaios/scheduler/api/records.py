@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.storage.record import Record, RecordChange
 from wsaios.scheduler.requests import GetRecords, PutRecords, Request, ScanRecords
 
 

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import Batch
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.requests import Ranges
 from wsaios.scheduler.service.request_arguments import arguments_of
 

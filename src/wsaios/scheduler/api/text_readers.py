@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.live_text import UNKNOWN_TASK, TextCursor, TextPage, TextPiece
+from wsaios.kernel.tasks.live_text import UNKNOWN_TASK, TextCursor, TextPage, TextPiece
 from wsaios.scheduler.requests import MAX_LIST, ReadTexts
 
 Send = Callable[[ReadTexts], Awaitable[list[TextPage | None]]]

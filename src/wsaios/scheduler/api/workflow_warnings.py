@@ -12,7 +12,7 @@ from wsaios.definitions.triggers.targets import input_flaw
 from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.trigger import StartWorkflow
+from wsaios.kernel.workflows.trigger import StartWorkflow
 from wsaios.scheduler import requests
 
 Send = Callable[[requests.Request[Any]], Awaitable[Any]]

@@ -6,7 +6,7 @@ from wsaios.kernel.clock import Rng
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import CoreComponents
 from wsaios.kernel.ports.ledger import RecoveryState
-from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
 

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.alert import Degradation
-from wsaios.kernel.parked import Parked
+from wsaios.kernel.monitoring.alert import Degradation
 from wsaios.kernel.ports.events import Degrade, Route
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.tasks.parked import Parked
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
 from wsaios.scheduler.core.workflows.catalog import ALL, Catalog

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Report, Resumed, Returned, Work, WorkerLost
 from wsaios.kernel.ports.events import Effects
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Task, keyed
+from wsaios.kernel.tasks.task import Task, keyed
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.preemption import Preemption
 from wsaios.scheduler.components.executor.values import SUSPENDED

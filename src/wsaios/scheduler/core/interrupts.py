@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from wsaios.kernel.batch_definition import INTERRUPTED, Stop
+from wsaios.kernel.batches.batch_definition import INTERRUPTED, Stop
 from wsaios.kernel.ids import encode
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import Act, Interrupt, Scope
-from wsaios.kernel.run import RunState
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.workflows.run import RunState
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_over

@@ -16,7 +16,7 @@ import msgspec
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed, InvalidExpression
 from wsaios.kernel.expression import Reference
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.scheduler.expressions.scan import Macro, Scan
 
 MAX_LENGTH: Final = 4_000

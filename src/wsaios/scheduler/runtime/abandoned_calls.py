@@ -10,7 +10,7 @@ import msgspec
 
 from wsaios.kernel.ports.engine import Attempt, Returned, Work
 from wsaios.kernel.ports.events import Act, Event, Reported, Scope
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler.runtime.chunk_queues import ChunkQueues
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from wsaios.kernel.ports.engine import ProgressReport
 from wsaios.kernel.ports.events import Event, Reported
 from wsaios.kernel.ports.ledger import Commit
-from wsaios.kernel.run import WHOLE
+from wsaios.kernel.workflows.run import WHOLE
 
 Wake = Callable[[], None]
 

@@ -4,9 +4,9 @@ A ledger's time never goes back, so a scheduler would run delayed tasks early an
 tell whether the clock is wrong now, or was wrong before.
 """
 
+from wsaios.kernel.costs.usage import DAY_US
 from wsaios.kernel.errors import LedgerBroken
-from wsaios.kernel.usage import DAY_US
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 from wsaios.system import shell
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from wsaios.kernel.ports.events import Event, Reported
-from wsaios.kernel.task import Flag
+from wsaios.kernel.tasks.task import Flag
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.runtime.waiters import Waiters
 

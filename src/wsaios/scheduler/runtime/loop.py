@@ -5,7 +5,8 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, TypeVar
 
-from wsaios.kernel.classifier import Fit
+from wsaios.kernel.batches.classifier import Fit
+from wsaios.kernel.batches.reuse import LookUp
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerUnavailable, NotRunning, Unacknowledged, WsaiosError
 from wsaios.kernel.ports.engine import Ended, Engine, Receipt, Report, Verdict, Work, Yielded
@@ -19,8 +20,7 @@ from wsaios.kernel.ports.events import (
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Commit, Committed, Ledger, RecoveryState
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.reuse import LookUp
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.abandoned_calls import without_abandoned_calls
 from wsaios.scheduler.runtime.call_thread import CallThread

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import Effects
-from wsaios.kernel.provider_batch import PROVIDER_LANE
+from wsaios.kernel.providers.provider_batch import PROVIDER_LANE
 from wsaios.scheduler.core.core import Core
 
 

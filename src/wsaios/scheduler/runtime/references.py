@@ -6,11 +6,11 @@ A *blob* is large content, such as an image, that is stored once and named in th
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from wsaios.kernel import blobs
-from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ports.engine import Attempt, Ended, Report, Verdict, Work
-from wsaios.kernel.task import MODEL, Failure
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.tasks.task import MODEL, Failure
 
 _RETRY_S: Final = 1.0
 

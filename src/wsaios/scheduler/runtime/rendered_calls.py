@@ -10,11 +10,11 @@ import msgspec
 
 from wsaios.definitions.examples import with_examples
 from wsaios.definitions.rendering import UNREADABLE, render_payload
-from wsaios.kernel.batch_definition import EXAMPLES, RESULT_SEPARATOR, BatchDefinition, examples_digest
+from wsaios.kernel.batches.batch_definition import EXAMPLES, RESULT_SEPARATOR, BatchDefinition, examples_digest
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.engine import Attempt, Cause, Ended, Report, Verdict, Work
-from wsaios.kernel.task import Codec, Failure, HandlerSpec, kind_of
+from wsaios.kernel.tasks.task import Codec, Failure, HandlerSpec, kind_of
 
 _JSON: Final = int(Codec.JSON)
 

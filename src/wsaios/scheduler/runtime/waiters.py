@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 
 from wsaios.kernel.ports.events import Closed
-from wsaios.kernel.run import Run
-from wsaios.kernel.task import Batch
+from wsaios.kernel.tasks.task import Batch
+from wsaios.kernel.workflows.run import Run
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 
 BatchOrRun = Batch | Run

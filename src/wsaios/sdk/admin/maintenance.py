@@ -14,7 +14,7 @@ from wsaios.definitions.calls import seconds
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, LedgerUnavailable, NotPossible
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.ledger import Reads
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.ledger.location import Location, is_service, ledger_url, locate
 from wsaios.ledger.postgres.driver.address import dump_command, restore_command
 from wsaios.ledger.sqlite import SqliteLedger

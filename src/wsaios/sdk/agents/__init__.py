@@ -1,1 +1,1 @@
-"""What the integrations of agent libraries share."""
+"""Durable agents: the implementation of `wsaios.clients`, and what the integrations of agent libraries share."""

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from math import exp, fsum, log
 from typing import Final, NamedTuple
 
-from wsaios.kernel.betting import MAX_RISK, log_gain, log_goal
+from wsaios.kernel.statistics.betting import MAX_RISK, log_gain, log_goal
 
 _FIRST_ROUND: Final = 50
 _RISKS: Final = (0.12, 0.25, 0.45, MAX_RISK)

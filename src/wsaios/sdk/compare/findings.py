@@ -10,7 +10,7 @@ from wsaios.batches.results.error_counts import one_line
 from wsaios.batches.results.verbatim import NOT_IN_SOURCE
 from wsaios.batches.trial.figures import share_of
 from wsaios.batches.trial.scores import RowScore
-from wsaios.kernel.trial_views import LabelRecall
+from wsaios.kernel.reports.trial_views import LabelRecall
 from wsaios.sdk.compare.label_checks import ENOUGH_ROWS
 from wsaios.sdk.compare.report import Comparison
 from wsaios.sdk.compare.result import Agreement, CandidateResult, MissedLabel

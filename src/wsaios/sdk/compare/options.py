@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.batches.map.options import MapCall, parse
-from wsaios.batches.plan.text_forms import parse_price
+from wsaios.batches.plan.options.text_forms import parse_price
 from wsaios.config.file import read_config
 from wsaios.definitions.batch_options import Rule, check_options, number, text
 from wsaios.inference.weights import names_built_in

@@ -6,9 +6,9 @@ from typing import Final
 
 from wsaios.batches.trial.method import method_fields
 from wsaios.batches.trial.report import confusion_table, field_table, label_table, overall_line
+from wsaios.kernel.costs.usage import format_cost
 from wsaios.kernel.message import Spelling, python_spelling, spell
-from wsaios.kernel.usage import format_cost
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.sdk.compare.result import ComparisonResult
 
 _LEFT = 60

@@ -8,10 +8,10 @@ import msgspec
 from wsaios.batches.folds.report import WHEN_IT_HOLDS, Disagreement, disagreement_lines
 from wsaios.batches.trial.method import Method
 from wsaios.batches.trial.report import SHOWN_LABELS, aligned, margin_lines, recall_text
+from wsaios.kernel.costs.usage import Usage, format_cost, format_usage
 from wsaios.kernel.message import option
-from wsaios.kernel.trial_views import Accuracy, LabelRecall
-from wsaios.kernel.usage import Usage, format_cost, format_usage
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.trial_views import Accuracy, LabelRecall
+from wsaios.kernel.reports.views import amount
 
 _SHOWN_MISSES: Final = 3
 

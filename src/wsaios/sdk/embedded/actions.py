@@ -5,7 +5,7 @@ from typing import Any, Protocol, Unpack
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.option_types import ActionOptions
-from wsaios.kernel.task import API_HANDLER
+from wsaios.kernel.tasks.task import API_HANDLER
 
 _FIELDS = {"type", "target", "params"}
 

@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from wsaios.engines.invoke.handler_import import import_object, is_import_path
+from wsaios.engines.invoke.code.handler_import import import_object, is_import_path
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 from wsaios.sdk.embedded.scheduler import Scheduler
 

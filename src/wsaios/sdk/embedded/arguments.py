@@ -5,13 +5,13 @@ from typing import Any
 
 from wsaios.bootstrap.lanes import MAX_SLOTS
 from wsaios.bootstrap.settings import GRACE_S, Settings, check_settings
-from wsaios.config.lanes import BUILT_IN_LANES
+from wsaios.config.sections.lanes import BUILT_IN_LANES
 from wsaios.definitions.calls import check_integer, check_name, seconds
 from wsaios.definitions.limits import limits_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import Limit
 from wsaios.kernel.policy import AnyPolicy, FairShare
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.limit import Limit
+from wsaios.kernel.tasks.task import LaneSpec
 from wsaios.scheduler.service.submit import Limits
 
 

@@ -5,13 +5,13 @@ from typing import Any, TypeVar, Unpack
 
 from wsaios.batches.map.option_types import MapOptions
 from wsaios.engines.invoke.blocking import iterate_blocking, run_blocking
-from wsaios.engines.invoke.registered import Registered
+from wsaios.engines.invoke.signatures.registered import Registered
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.option_types import RunWorkflowOptions, SubmitManyOptions, SubmitOptions
+from wsaios.sdk.client.blocking import BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers
+from wsaios.sdk.client.blocking_operations import BlockingOperations
+from wsaios.sdk.client.typed_calls import BlockingCalls
 from wsaios.sdk.identifiers import Handle
-from wsaios.sdk.remote.blocking import BlockingBatch, BlockingRun, BlockingTask, BlockingTriggers
-from wsaios.sdk.remote.blocking_operations import BlockingOperations
-from wsaios.sdk.remote.typed_calls import BlockingCalls
 from wsaios.sdk.workflow_loader import Definition
 
 R = TypeVar("R")

@@ -19,7 +19,7 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.run import Published
+from wsaios.kernel.workflows.run import Published
 from wsaios.sdk.identifiers import user
 from wsaios.sdk.workflow_loader import SUFFIXES
 from wsaios.sdk.workflows import read_plan

@@ -12,8 +12,8 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.local.slot_release import CALL
 from wsaios.ledger.location import Location
 from wsaios.sdk.embedded.interactive import is_interactive
+from wsaios.sdk.embedded.leadership import Ownership
 from wsaios.sdk.embedded.loop_binding import LoopBinding
-from wsaios.sdk.embedded.ownership import Ownership
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.embedded.startup import Startup

@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Final
 
-from wsaios.config.documents import read_document
+from wsaios.config.files.documents import read_document
 from wsaios.definitions.workflow.finding import Findings
 from wsaios.definitions.workflow.formats.yaml_text import read_yaml
 from wsaios.kernel.errors import InputError, InvalidInput

@@ -5,11 +5,11 @@ from typing import Any
 
 import msgspec
 
-from wsaios.engines.invoke.owner import OWNER
+from wsaios.engines.invoke.leader import OWNER
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess, call_of
+from wsaios.sdk.client.call_client import current_attempts
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy
-from wsaios.sdk.remote.call_client import current_attempts
 
 
 class ComponentProxy(LoopBoundProxy[Any]):

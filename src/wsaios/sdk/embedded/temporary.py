@@ -12,12 +12,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.file import Config, parse_config
-from wsaios.config.lanes import remote_lanes
-from wsaios.config.models import ModelConfig
-from wsaios.config.prices import Price
+from wsaios.config.sections.lanes import remote_lanes
+from wsaios.config.sections.models import ModelConfig
+from wsaios.config.sections.prices import Price
 from wsaios.inference.serving.registry import completed, declaration, is_served
 from wsaios.kernel.errors import InvalidInput, NotPossible
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.sdk.embedded.temporary_intake import TemporaryIntake
 

@@ -9,10 +9,10 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.definitions.intake import task_from_intake
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotRunning, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.intake import IntakeTask
 from wsaios.kernel.ports.events import AdmitTasks
 from wsaios.kernel.ports.ledger import IdempotencyOf, IdempotencyRow
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.intake import IntakeTask
+from wsaios.kernel.tasks.task import NewTask
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 

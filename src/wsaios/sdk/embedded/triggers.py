@@ -8,7 +8,7 @@ from typing import Any, Unpack, overload
 from wsaios.definitions.triggers import declare
 from wsaios.definitions.triggers.declare import Arguments
 from wsaios.kernel.option_types import CronOptions, HandlerOptions, TriggerOptions
-from wsaios.kernel.trigger import When
+from wsaios.kernel.workflows.trigger import When
 from wsaios.registry.registry import Registry
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.triggers import Declarations, F

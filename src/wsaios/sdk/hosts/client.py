@@ -9,13 +9,13 @@ from msgspec.structs import replace
 from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.map.options import MapCall
 from wsaios.batches.page_batches import refusing_other_schedulers
-from wsaios.batches.plan.request import BatchRequest
-from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.inference.ocr_model import OCR_MODEL
-from wsaios.kernel.batch_progress import FoundBatch
 from wsaios.kernel.errors import InvalidInput, Unacknowledged
 from wsaios.kernel.message import option
-from wsaios.kernel.task import MODEL, Batch
+from wsaios.kernel.reports.batch_progress import FoundBatch
+from wsaios.kernel.tasks.task import MODEL, Batch
 from wsaios.scheduler.requests import A, BatchLookUp, BatchOpen, BatchResume, HandlerOf, Request
 from wsaios.sdk.hosts.shared import SharedHost
 from wsaios.sdk.operations import Operations

@@ -15,7 +15,7 @@ from wsaios.config.file import Config
 from wsaios.inference.ocr_model import OCR_MODEL
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.errors import NotPossible
-from wsaios.kernel.task import MODEL, Batch
+from wsaios.kernel.tasks.task import MODEL, Batch
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.call_rules import batch_key_of
 from wsaios.scheduler.requests import A, AnsweredRequests, BatchLookUp, BatchResume, PutBlob, Request, StoredTextsOf

@@ -14,9 +14,9 @@ from pydantic_ai.providers.openai_compatible import OpenAICompatibleProvider
 
 from wsaios.inference.formats.requests import CHAT
 from wsaios.inference.formats.responses import error_response
-from wsaios.kernel.durable import MAX_COST_REACHED
 from wsaios.kernel.errors import TaskFailed
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.functions.durable import MAX_COST_REACHED
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.sdk.agents.running_steps import INSIDE
 from wsaios.sdk.pydantic_ai.scope import current_scope
 

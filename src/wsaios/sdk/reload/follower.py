@@ -7,11 +7,11 @@ from typing import Final, TypeVar
 
 from wsaios.config.changes import Document, changed_keys, digest, joined, split
 from wsaios.config.file import Config, parse_config
-from wsaios.config.models import check_key_sources
 from wsaios.config.redaction import redacted, restored
-from wsaios.kernel.config_version import ConfigVersion
+from wsaios.config.sections.models import check_key_sources
 from wsaios.kernel.errors import InputError, InvalidInput, WsaiosError
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.storage.config_version import ConfigVersion
 from wsaios.sdk.reload.sources import Change, ConfigFile, ConfigKey
 from wsaios.system import signals
 

@@ -8,13 +8,13 @@ from msgspec.structs import replace
 
 from wsaios.config.convert import key_path
 from wsaios.config.file import Config
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.definitions.calls import check_name
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.inference.serving.registry import completed
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import TASKS, Limit
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.limit import TASKS, Limit
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.registry.registry import Registry
 
 _RETRY_S: Final = 5.0

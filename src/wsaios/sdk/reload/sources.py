@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from wsaios.config.changes import Document, flattened, split
-from wsaios.config.cluster import ClusterConfig
-from wsaios.config.documents import read_document
 from wsaios.config.file import parse_config, parse_toml
-from wsaios.kernel.config_version import Source
+from wsaios.config.files.documents import read_document
+from wsaios.config.sections.cluster import ClusterConfig
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.storage.config_version import Source
 from wsaios.system import files
 
 if TYPE_CHECKING:

@@ -7,11 +7,11 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.config.changes import Document
 from wsaios.config.convert import key_path
 from wsaios.config.file import Config
-from wsaios.config.models import TRANSFORMERS
 from wsaios.config.redaction import redacted
-from wsaios.kernel.config_version import ConfigVersion, ModelUpdate
+from wsaios.config.sections.models import TRANSFORMERS
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.storage.config_version import ConfigVersion, ModelUpdate
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.registry.registry import Registry
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.models import ModelChanges

@@ -5,8 +5,8 @@ from contextlib import contextmanager, suppress
 
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.errors import LedgerUnavailable, UnknownRun, UnknownWorkflow
-from wsaios.kernel.views import RunView
-from wsaios.sdk.remote.client import Client
+from wsaios.kernel.reports.views import RunView
+from wsaios.sdk.client.client import Client
 
 
 def plans_of_run(

@@ -9,8 +9,8 @@ import msgspec
 from wsaios.bootstrap.clock import IdClock
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
 from wsaios.server.access.identity import Identity

@@ -6,8 +6,8 @@ from typing import Any, Final, Literal
 
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import (
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import (
     API_HANDLER,
     CALLBACK_HANDLER,
     DEFAULT_TENANT,

@@ -9,7 +9,7 @@ import msgspec
 
 from wsaios.definitions.json_schema import compile_schema, shortened
 from wsaios.kernel.errors import InvalidInput, InvalidValues
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 MAX_VIOLATIONS: Final = 100
 _MAX_LISTED_BYTES: Final = 64 << 10

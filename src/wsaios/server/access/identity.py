@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import DEFAULT_TENANT, TENANT_NAME
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, TENANT_NAME
 
 _TENANT: Final = re.compile(TENANT_NAME)
 

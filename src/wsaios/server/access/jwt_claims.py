@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from wsaios.config.access import JwtConfig
+from wsaios.config.sections.access import JwtConfig
 from wsaios.kernel.errors import InvalidInput
 from wsaios.server.access.identity import Identity, Role, check_tenant, role_of
 

@@ -6,7 +6,7 @@ import time
 from http.client import HTTPException
 from typing import Any, Final
 
-from wsaios.config.access import JwtConfig
+from wsaios.config.sections.access import JwtConfig
 from wsaios.kernel.errors import InvalidInput, MissingExtra, Unauthenticated
 from wsaios.server.access.identity import Identity
 from wsaios.server.access.jwt_claims import identity_of

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput, MissingExtra
-from wsaios.kernel.limit import Rate
+from wsaios.kernel.tasks.limit import Rate
 
 _LOG: Final = logging.getLogger("wsaios.access")
 _SWEEP_S: Final = 60.0

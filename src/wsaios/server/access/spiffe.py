@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping
 from functools import lru_cache
 
-from wsaios.config.access import SPIFFE_ID, Workload
+from wsaios.config.sections.access import SPIFFE_ID, Workload
 from wsaios.kernel.errors import MissingExtra, Unauthenticated
 from wsaios.server.access.identity import Identity, role_of
 

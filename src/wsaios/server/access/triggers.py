@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from wsaios.definitions.calls import check_name
 from wsaios.engines.tenant_threads import turn
 from wsaios.kernel.errors import Forbidden, UnknownTrigger
-from wsaios.kernel.trigger import OnChange, Start, StartWorkflow, TriggerSpec, TriggerView
+from wsaios.kernel.workflows.trigger import OnChange, Start, StartWorkflow, TriggerSpec, TriggerView
 from wsaios.scheduler import requests
 from wsaios.server.access.audit import event_summary
 from wsaios.server.access.caller import Caller

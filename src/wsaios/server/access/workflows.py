@@ -14,11 +14,11 @@ from wsaios.definitions.workflow.commands import LOCAL_ONLY
 from wsaios.engines.tenant_threads import turn
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.trace_context import continued
-from wsaios.kernel.rollout import Rollout
-from wsaios.kernel.run import Published
-from wsaios.kernel.search_page import SearchPage, merge_pages
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.views import RunView
+from wsaios.kernel.reports.search_page import SearchPage, merge_pages
+from wsaios.kernel.reports.views import RunView
+from wsaios.kernel.tasks.task import MODEL
+from wsaios.kernel.workflows.rollout import Rollout
+from wsaios.kernel.workflows.run import Published
 from wsaios.scheduler import requests
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.meter import BYTES

@@ -5,9 +5,9 @@ import ssl
 from pathlib import Path
 
 from wsaios.bootstrap.certificates import renewing_context
-from wsaios.config.kafka import KafkaConfig
-from wsaios.config.mqtt import MqttConfig
 from wsaios.config.secrets import add_secrets
+from wsaios.config.sections.kafka import KafkaConfig
+from wsaios.config.sections.mqtt import MqttConfig
 from wsaios.kernel.errors import InvalidInput
 
 

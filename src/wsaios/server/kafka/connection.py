@@ -13,9 +13,9 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRecord, TopicPa
 from aiokafka.admin import AIOKafkaAdminClient
 
 from wsaios.config.convert import key_path
-from wsaios.config.kafka import KafkaConfig
+from wsaios.config.sections.kafka import KafkaConfig
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.sources import SourceProblem
+from wsaios.kernel.monitoring.sources import SourceProblem
 from wsaios.server.brokers.logins import client_context, secret_from, secret_in
 
 TIMEOUT_S: Final = 15

@@ -7,7 +7,7 @@ from typing import Final
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
-from wsaios.kernel.sources import SourceProblem
+from wsaios.kernel.monitoring.sources import SourceProblem
 from wsaios.server.kafka.in_flight import InFlight
 from wsaios.server.kafka.offsets import Offsets
 from wsaios.server.kafka.status import Status

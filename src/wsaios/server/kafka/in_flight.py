@@ -6,10 +6,10 @@ from functools import partial
 
 from aiokafka import ConsumerRecord
 
-from wsaios.config.kafka import KafkaConfig
+from wsaios.config.sections.kafka import KafkaConfig
 from wsaios.kernel import errors
 from wsaios.kernel.ids import decode
-from wsaios.kernel.sources import SourceProblem
+from wsaios.kernel.monitoring.sources import SourceProblem
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.brokers.outcomes import Reply, outcome, refusal
 from wsaios.server.brokers.submissions import LAST_RETRY_S, Accepted, Backend, logged_reason, retried, submit

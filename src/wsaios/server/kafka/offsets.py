@@ -7,8 +7,8 @@ from typing import Final
 
 from aiokafka import ConsumerRecord, TopicPartition
 
-from wsaios.config.kafka import KafkaConfig
-from wsaios.kernel.views import amount
+from wsaios.config.sections.kafka import KafkaConfig
+from wsaios.kernel.reports.views import amount
 from wsaios.server.kafka.connection import TIMEOUT_S, Connection, MissingTopic
 from wsaios.server.kafka.progress import Progress
 from wsaios.server.kafka.records import digest_of

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from wsaios.config.kafka import KafkaConfig
+from wsaios.config.sections.kafka import KafkaConfig
 from wsaios.server.brokers.submissions import FIRST_RETRY_S, LAST_RETRY_S, Backend
 from wsaios.server.kafka.connection import REFRESH_S, Login, capture_library_log, connect, problem_of
 from wsaios.server.kafka.fetcher import Fetcher

@@ -7,10 +7,10 @@ from typing import Any, Final
 import msgspec
 from aiokafka import AIOKafkaProducer, ConsumerRecord, errors
 
-from wsaios.config.kafka import KafkaConfig
+from wsaios.config.sections.kafka import KafkaConfig
 from wsaios.definitions.template import value_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.trace import parse_traceparent
+from wsaios.kernel.monitoring.trace import parse_traceparent
 from wsaios.server.access.catalog import Catalog
 from wsaios.server.brokers.outcomes import Reply, without_result
 from wsaios.server.brokers.submissions import Submission, decode_payload, run_request, task_request

@@ -8,8 +8,8 @@ from typing import Final, Literal
 import msgspec
 
 from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.monitoring.sources import SourceFigures, SourceProblem
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.sources import SourceFigures, SourceProblem
 from wsaios.scheduler.api.records import Records
 
 Subject = Literal["connection", "submission", "partition", "key"]

@@ -2,11 +2,11 @@
 
 from typing import Any
 
-from wsaios.config.kafka import KafkaConfig, definition_for
+from wsaios.config.sections.kafka import KafkaConfig, definition_for
 from wsaios.definitions.rendering import columns_of, render_row
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 from wsaios.server.access.catalog import Catalog
 
 

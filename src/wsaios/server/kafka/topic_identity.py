@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from aiokafka import TopicPartition
 
-from wsaios.config.kafka import KafkaConfig
+from wsaios.config.sections.kafka import KafkaConfig
 from wsaios.server.kafka.connection import Login, first_record
 from wsaios.server.kafka.records import digest_of
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from wsaios.kernel.errors import Fenced, NotRunning, Unacknowledged, WsaiosError
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 from wsaios.scheduler.requests import SubmitOne
 from wsaios.scheduler.service.request_arguments import arguments_of
 from wsaios.scheduler.service.submission.task_groups import TaskGroups, shared_options

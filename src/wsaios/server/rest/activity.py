@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.errors import WsaiosError
+from wsaios.kernel.reports.views import Status
 from wsaios.kernel.states import State
-from wsaios.kernel.views import Status
 from wsaios.scheduler.requests import ListTasks, OverviewOf, Responder
 
 KEPT_S: Final = 3600.0

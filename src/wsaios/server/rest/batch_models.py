@@ -5,7 +5,7 @@ from typing import IO, Any, NamedTuple, Protocol
 
 import msgspec
 
-from wsaios.kernel.blobs import Blob
+from wsaios.kernel.storage.blobs import Blob
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import DETECT, TableOptions
 

@@ -20,7 +20,7 @@ from wsaios.kernel.errors import (
     WrongVersion,
     WsaiosError,
 )
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.tasks.task import Batch, BatchState
 from wsaios.kernel.version import __version__
 from wsaios.scheduler import requests
 from wsaios.scheduler.api import http_frames

@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from wsaios.definitions.batch_options import OPTIONS
-from wsaios.kernel.stage import Stage
-from wsaios.kernel.task import PRIORITY_INPUT_MAX, Delivery, Failure
-from wsaios.kernel.views import RunView, Status, StepView
+from wsaios.kernel.reports.views import RunView, Status, StepView
+from wsaios.kernel.tasks.stage import Stage
+from wsaios.kernel.tasks.task import PRIORITY_INPUT_MAX, Delivery, Failure
 from wsaios.server.rest.parameters import Name
 
 NULL: Final = msgspec.Raw(b"null")

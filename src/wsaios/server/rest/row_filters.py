@@ -3,8 +3,8 @@
 from typing import Final, Literal
 
 from wsaios.kernel.ids import decode
+from wsaios.kernel.reports.views import BatchView, RowResult
 from wsaios.kernel.states import State
-from wsaios.kernel.views import BatchView, RowResult
 from wsaios.scheduler import requests
 from wsaios.server.access.guard import Guard
 

@@ -7,7 +7,7 @@ from statistics import median_low
 from typing import Final
 
 from wsaios.kernel.message import option
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.documents.document import Document
 from wsaios.tables.documents.reading import MAIL_SUFFIX, suffix_of
 from wsaios.tables.file_notes import MAX_NAMED, encoding_notes, file_list

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 
 WILDCARD: Final = re.compile(r"[*?[]")
 _SYSTEM_FILES: Final = frozenset({"thumbs.db", "desktop.ini", "__macosx", "$recycle.bin"})

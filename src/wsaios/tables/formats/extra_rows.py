@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import option
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.rows import Findings, Row
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from wsaios.kernel.codec.text import closest_name, listed
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import ANY_VALUE, option
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.formats.numbers import is_number
 from wsaios.tables.formats.rows import Findings, Row
 

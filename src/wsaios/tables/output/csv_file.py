@@ -6,7 +6,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.tables.formula_escape import FORMULA, is_escaped
 from wsaios.tables.output.table import Table, json_text
 

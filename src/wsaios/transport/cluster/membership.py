@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.cluster import ClusterConfig
+from wsaios.config.sections.cluster import ClusterConfig
 from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target
 from wsaios.kernel.errors import ClusterUnavailable

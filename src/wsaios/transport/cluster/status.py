@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 
-from wsaios.config.cluster import ClusterConfig
+from wsaios.config.sections.cluster import ClusterConfig
 from wsaios.kernel.errors import ClusterUnavailable
 from wsaios.transport.cluster.etcd import Etcd
 from wsaios.transport.cluster.members import Member, checks_of, leader_of, prefix_of, read_members, successor_of

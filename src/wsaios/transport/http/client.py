@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NoOwner, QuotaExceeded, RateLimited, Unauthenticated, WsaiosError
-from wsaios.kernel.task import Batch
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.api.compatibility import check_known
 from wsaios.scheduler.api.http_frames import MAX_BODY_BYTES, framed
 from wsaios.scheduler.api.messages import answer_type, encode_request

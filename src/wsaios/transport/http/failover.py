@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.config.cluster import ClusterConfig, cluster_config
+from wsaios.config.sections.cluster import ClusterConfig, cluster_config
 from wsaios.kernel.errors import ClusterUnavailable, InvalidInput, LedgerUnavailable, NoOwner, NotRunning
 from wsaios.transport.http.connection import Connection, checked_key
 from wsaios.transport.retry import ConnectionLost

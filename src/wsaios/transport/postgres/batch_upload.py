@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_meta import Meta
 from wsaios.kernel.errors import Interrupted, LedgerUnavailable, Unacknowledged, WsaiosError
 from wsaios.kernel.ids import IdRange
-from wsaios.kernel.intake import IntakeBatch, IntakeKind, IntakeRows, IntakeTask
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.storage.batch_meta import Meta
+from wsaios.kernel.tasks.intake import IntakeBatch, IntakeKind, IntakeRows, IntakeTask
+from wsaios.kernel.tasks.task import Batch, BatchState
 from wsaios.transport.postgres.intake_writer import IntakeEntry, IntakeWriter
 
 WithLedger = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]

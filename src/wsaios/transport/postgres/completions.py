@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from wsaios.kernel.errors import LedgerUnavailable, WsaiosError
 from wsaios.kernel.ports.events import Closed
-from wsaios.kernel.task import Body, Outcome
-from wsaios.ledger.ownership import Holder
+from wsaios.kernel.tasks.task import Body, Outcome
+from wsaios.ledger.leadership import Holder
 from wsaios.ledger.postgres import async_reads
 from wsaios.ledger.postgres.connection import SharedConnection
-from wsaios.ledger.postgres.ownership import claim_of
+from wsaios.ledger.postgres.leadership import claim_of
 from wsaios.scheduler.runtime.waiters import Waiters
 from wsaios.transport.postgres.notify import Wakeup
 from wsaios.transport.retry import ConnectionLost

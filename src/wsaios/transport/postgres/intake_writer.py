@@ -17,7 +17,7 @@ from wsaios.kernel.errors import (
     WsaiosError,
 )
 from wsaios.kernel.ids import IdRange, encode
-from wsaios.kernel.intake import IntakeKind, IntakeTask
+from wsaios.kernel.tasks.intake import IntakeKind, IntakeTask
 from wsaios.ledger.postgres.connection import SharedConnection
 
 T = TypeVar("T")

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from typing import Final
 
-from wsaios.kernel.blobs import MAX_MODEL_BYTES
+from wsaios.kernel.storage.blobs import MAX_MODEL_BYTES
 
 MAX_FRAME_BYTES: Final = 16 << 20
 MAX_ANSWER_BYTES: Final = MAX_MODEL_BYTES + MAX_FRAME_BYTES

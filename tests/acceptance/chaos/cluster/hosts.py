@@ -16,7 +16,7 @@ from tests.acceptance.chaos.cluster.jobs import HANDLER
 from tests.acceptance.chaos.cluster.network import ETCD, HOSTS, SCHEDULERS, WORKERS, address
 from tests.acceptance.crash.postgres_rows import fetch
 from tests.servers import postgres
-from wsaios.config.cluster import ClusterConfig
+from wsaios.config.sections.cluster import ClusterConfig
 from wsaios.transport.cluster.status import cluster_status
 
 TIMEOUT_S = 120

@@ -13,7 +13,7 @@ from tests.servers.output import has_crash
 from tests.servers.ray import INSIDE, check_isolated
 from tests.servers.wsaios_serve import Served
 from tests.servers.wsaios_worker import WorkerProcess
-from wsaios.sdk.worker import WorkerApp, WorkerOptions, WorkerProgram
+from wsaios.sdk.lane_worker import WorkerApp, WorkerOptions, WorkerProgram
 
 LANES = ["ray"] if os.environ.get(INSIDE) else ["local", sampled("celery", pytest.mark.slow)]
 _SLOTS = 8

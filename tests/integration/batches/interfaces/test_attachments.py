@@ -17,8 +17,8 @@ from tests.integration.batches.interfaces.maps import MAPS
 from tests.integration.batches.interfaces.photos import ASK, data_url, photo, with_image
 from tests.integration.batches.interfaces.ways import CONFIG
 from wsaios import AsyncClient, Scheduler
-from wsaios.kernel.blobs import Blob
 from wsaios.kernel.errors import InvalidInput, TaskFailed
+from wsaios.kernel.storage.blobs import Blob
 from wsaios.sdk.admin.maintenance import prune
 
 

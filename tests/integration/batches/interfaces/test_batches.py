@@ -13,7 +13,7 @@ from tests.integration.batches.interfaces.ways import (
 )
 from tests.integration.server.openai_api import batch_helpers
 from wsaios import Scheduler
-from wsaios.cli.views import batch_fields
+from wsaios.cli.common.views import batch_fields
 from wsaios.kernel.errors import InvalidInput
 
 ROWS = 70

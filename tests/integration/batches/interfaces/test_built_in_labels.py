@@ -18,7 +18,7 @@ from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.models import resolve
 from wsaios.inference.verify import verify
 from wsaios.inference.weights import MINILM, MULTILINGUAL
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.model import ModelInput
 

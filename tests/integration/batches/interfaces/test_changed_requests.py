@@ -6,7 +6,7 @@ import wsaios
 from tests.acceptance.model_service import chat
 from tests.integration.batches.interfaces.ways import HANDLER, finished, in_python, rows_of, until
 from wsaios import Scheduler
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.huggingface.backend import TransformersBackend
 

@@ -10,7 +10,7 @@ from tests.integration.batches.interfaces.ways import CONFIG, finished, rest
 from tests.integration.weights import required_weights
 from wsaios.inference.minilm_model import MiniLmModel
 from wsaios.inference.weights import CLASSIFIER, MINILM, MULTILINGUAL, MULTILINGUAL_CLASSIFIER, minilm_folder
-from wsaios.kernel.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
+from wsaios.kernel.batches.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
 from wsaios.kernel.ports.model import ModelInput
 from wsaios.scheduler.service.learning import classifier
 

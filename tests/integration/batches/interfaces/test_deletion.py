@@ -13,10 +13,10 @@ from tests.integration.batches.interfaces.photos import ASK, data_url, photo, wi
 from tests.integration.batches.interfaces.ways import CONFIG, HANDLER, finished, rows_of
 from tests.servers.wsaios_serve import Served
 from wsaios import AsyncClient, Client, Scheduler
-from wsaios.kernel import blobs
 from wsaios.kernel.errors import Forbidden, NotPossible, UnknownBatch, UnknownTask
 from wsaios.kernel.ids import decode
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.core.tasks.kept_answers import KEPT_ANSWERS
 from wsaios.sdk.admin.maintenance import prune, reading_of
 

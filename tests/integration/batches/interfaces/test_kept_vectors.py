@@ -13,7 +13,7 @@ from tests.acceptance.model_service import Reply
 from tests.integration.weights import required_weights
 from wsaios.inference.minilm import MiniLm
 from wsaios.inference.weights import MINILM, MULTILINGUAL
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
 
 VECTORS = {"east": [1, 0, 1], "north": [0, 1, 1], "e": [1, 0, 0], "n": [0, 1, 0], "a": [2, 1, 0], "b": [1, 2, 0]}

@@ -13,7 +13,7 @@ from rich.cells import cell_len
 import wsaios
 from tests.acceptance.model_service import chat
 from tests.integration.batches.interfaces.ways import CONFIG
-from wsaios.batches.plan.request import request_of
+from wsaios.batches.plan.options.request import request_of
 from wsaios.batches.results.row_ids import OriginalInput
 from wsaios.batches.trial.report import aligned
 from wsaios.definitions.examples import check_examples

@@ -6,8 +6,8 @@ import pytest
 import wsaios
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput, TaskFailed
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL, KIND_OF_API, LANGUAGE_MODEL, ModelKind
-from wsaios.kernel.task import ModelSpec
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL, KIND_OF_API, LANGUAGE_MODEL, ModelKind
+from wsaios.kernel.tasks.task import ModelSpec
 
 SCORER = ModelKind(
     noun="a scorer",

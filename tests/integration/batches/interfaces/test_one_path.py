@@ -18,7 +18,7 @@ from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios.batches.results.tally import label_lines
 from wsaios.batches.trial.report import trial_lines
 from wsaios.cli.application import build_app
-from wsaios.kernel.trial_views import BatchSummary
+from wsaios.kernel.reports.trial_views import BatchSummary
 
 FILE = "tickets.xlsx"
 TICKETS = [

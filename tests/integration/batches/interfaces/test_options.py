@@ -18,7 +18,7 @@ from wsaios.cli.application import build_app
 from wsaios.cli.flags import flag_spelling
 from wsaios.definitions.batch_options import CHANGEABLE, OPTIONS
 from wsaios.definitions.fields import schema_of_fields
-from wsaios.kernel.batch_definition import BatchDefinition, Stop
+from wsaios.kernel.batches.batch_definition import BatchDefinition, Stop
 from wsaios.kernel.errors import BatchStopped, InvalidInput
 from wsaios.kernel.ids import decode
 from wsaios.kernel.message import Option

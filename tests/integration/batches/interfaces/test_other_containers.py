@@ -7,7 +7,7 @@ import pytest
 
 import wsaios
 from wsaios.batches.sharing import ledger_sharing
-from wsaios.ledger.ownership import OwnerLock, current_holder
+from wsaios.ledger.leadership import OwnerLock, current_holder
 
 
 def shout(text):

@@ -17,7 +17,7 @@ from tests.integration.batches.interfaces.folders import ASK, read, write
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
 from tests.integration.weights import required_weights
 from wsaios.batches.hosts.driver import BatchDriver
-from wsaios.batches.plan import stored_texts
+from wsaios.batches.plan.inputs import stored_texts
 from wsaios.batches.rows.splitter import cut
 from wsaios.inference.weights import MINILM
 from wsaios.kernel.errors import BatchStopped, InputError, InvalidInput

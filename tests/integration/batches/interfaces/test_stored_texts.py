@@ -12,7 +12,7 @@ import wsaios
 from tests.integration.batches.interfaces.folders import ASK, write
 from tests.integration.batches.interfaces.stored_texts import TAB, as_release, ask, letter
 from tests.integration.batches.interfaces.ways import CONFIG, HANDLER
-from wsaios.kernel.stored_text import STORED_TEXTS
+from wsaios.kernel.batches.stored_text import STORED_TEXTS
 from wsaios.tables.files import texts
 
 RUN = ("batch", "run", "in", *ASK, "--out", "out.csv")

@@ -13,7 +13,7 @@ from tests.doubles.readers import leave_out_of_meta, swap_pdf_reader, write_pdfs
 from tests.integration.batches.interfaces.folders import write
 from tests.integration.batches.interfaces.logged_handler import logged
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
-from wsaios.batches.plan import stored_texts
+from wsaios.batches.plan.inputs import stored_texts
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.documents.document import Document
 

@@ -17,7 +17,7 @@ from wsaios import Scheduler
 from wsaios.inference.provider_batches import job, results
 from wsaios.inference.provider_batches.host import Host
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.kernel.provider_batch import JOBS
+from wsaios.kernel.providers.provider_batch import JOBS
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 
 

@@ -18,7 +18,7 @@ from tests.polling import eventually
 from tests.servers.postgres import tied
 from tests.servers.rabbitmq import MAX_MESSAGE_BYTES
 from wsaios.bootstrap.transports import transports_of
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from celery import signals
 from tests.integration.engines.cluster.helpers import Cluster, joined
 from tests.polling import eventually
 from tests.servers.redis import served_redis
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.celery import transport
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.redis_stream import RedisStream

@@ -10,7 +10,7 @@ from tests.integration.engines.durable.helpers import log_reader
 from tests.polling import eventually
 from wsaios import Context, Scheduler, errors
 from wsaios.engines.invoke.durable.order import let_others_react
-from wsaios.engines.local.owner import LocalOwner
+from wsaios.engines.local.leader import LocalOwner
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.requests import AwaitStep, ListWaits, SignalTask
 from wsaios.sdk.embedded.scheduler import view_of

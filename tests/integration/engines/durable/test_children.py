@@ -10,9 +10,9 @@ from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspen
 from tests.integration.engines.durable.helpers import advance
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, GiveUp, Scheduler, Settings, Workflow, errors
-from wsaios.kernel.durable import FUNCTIONS, KEPT, SIGNALS, STEPS
+from wsaios.kernel.functions.durable import FUNCTIONS, KEPT, SIGNALS, STEPS
 from wsaios.kernel.ids import decode
-from wsaios.scheduler.core.dispatch import provider_failures
+from wsaios.scheduler.core.dispatch.outages import provider_failures
 from wsaios.scheduler.requests import ScanRecords
 from wsaios.sdk.embedded.scheduler import view_of
 

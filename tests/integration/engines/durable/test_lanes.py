@@ -19,7 +19,7 @@ from tests.polling import eventually
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
 from wsaios import LaneSpec, Scheduler
-from wsaios.cli.task import task as task_command
+from wsaios.cli.task.commands import task as task_command
 
 pytestmark = pytest.mark.slow
 

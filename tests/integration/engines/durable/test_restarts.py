@@ -18,7 +18,7 @@ from tests.integration.engines.durable.helpers import in_group, run, twice, vali
 from wsaios import Context, errors, restart_after_each_step
 from wsaios.engines.invoke.durable.exceptions import revived, stored
 from wsaios.engines.invoke.durable.results import result_of
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 
 class Reason(enum.Enum):

@@ -17,10 +17,10 @@ from tests.integration.engines.durable.helpers import (
 )
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, GiveUp, LaneSpec, Scheduler, errors
-from wsaios.cli.views import task_fields
+from wsaios.cli.common.views import task_fields
 from wsaios.clients import durable
 from wsaios.engines.local.process.lane import ProcessLane
-from wsaios.kernel.clean_ups import UNFINISHED
+from wsaios.kernel.functions.clean_ups import UNFINISHED
 from wsaios.scheduler.requests import ScanRecords
 from wsaios.sdk.embedded.scheduler import view_of
 

@@ -10,13 +10,13 @@ from tests.integration.engines.cluster.helpers import TIMEOUT_S, joined
 from tests.integration.engines.handler_features.sites import begin, loop_in_thread, run, with_remote_lane
 from tests.polling import eventually
 from wsaios import Scheduler
-from wsaios.engines.invoke.owner import decoded_request
+from wsaios.engines.invoke.leader import decoded_request
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.messages import Codec, Command, Heartbeat, Notice
 from wsaios.engines.remote.request_messages import Requests
 from wsaios.scheduler import requests
 from wsaios.sdk.embedded.scheduler import view_of
-from wsaios.sdk.worker import WorkerApp, WorkerOptions, WorkerProgram
+from wsaios.sdk.lane_worker import WorkerApp, WorkerOptions, WorkerProgram
 
 
 class Site(Wire):

@@ -12,7 +12,7 @@ from tests.integration.engines.processes import handlers
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.lane import ProcessLane
 from wsaios.kernel.ports.engine import WorkerLost
-from wsaios.kernel.task import LaneSpec, Processes
+from wsaios.kernel.tasks.task import LaneSpec, Processes
 
 TIMEOUT_S = 60.0
 LOOK_S = 0.005

@@ -16,7 +16,7 @@ from tests.integration.engines.processes import forking, handlers
 from tests.integration.engines.processes.lanes import appeared, gone, lane, lost
 from tests.unit.engines.local.running import Running, running
 from wsaios.kernel.ports.engine import Ended
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 
 @asynccontextmanager

@@ -12,7 +12,7 @@ from tests.integration.engines.processes import forking
 from tests.integration.engines.processes.lanes import left, lost
 from tests.unit.engines.local.running import Running, running
 from wsaios.kernel.ports.engine import Verdict
-from wsaios.kernel.task import Failure, LaneSpec
+from wsaios.kernel.tasks.task import Failure, LaneSpec
 
 
 @asynccontextmanager

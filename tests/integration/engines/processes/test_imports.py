@@ -17,7 +17,7 @@ from tests.integration.engines.processes.modules import Modules
 from tests.unit.engines.local.running import Running, running
 from wsaios import LaneSpec, Processes, Scheduler, errors
 from wsaios.kernel.ports.engine import Delayed, Ended, Verdict, WorkerLost
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 LIMIT_S = 60.0
 FOR_EVER = "import threading\nthreading.Event().wait()"

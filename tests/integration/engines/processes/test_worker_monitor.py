@@ -20,7 +20,7 @@ from tests.integration.engines.processes.lanes import appeared, gone, lost
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local.process.log_relay import LogRelay
 from wsaios.engines.local.process.wire import LogMessage
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 
 @asynccontextmanager

@@ -27,7 +27,7 @@ from tests.integration.timeouts import deferred_timeouts
 from tests.polling import eventually
 from tests.unit.engines.local.running import Running
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 
 async def test_a_function_runs_in_another_process_and_its_module_is_imported_once() -> None:

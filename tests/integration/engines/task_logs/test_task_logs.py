@@ -19,9 +19,9 @@ from tests.integration.engines.task_logs.handlers import log
 from tests.polling import eventually
 from tests.servers.redis import served_redis
 from wsaios import LaneSpec, Scheduler
-from wsaios.cli.task import task as task_command
+from wsaios.cli.task.commands import task as task_command
 from wsaios.kernel.errors import TaskFailed
-from wsaios.kernel.task_log import KEPT_ATTEMPTS, MAX_BYTES, MAX_LINES
+from wsaios.kernel.tasks.task_log import KEPT_ATTEMPTS, MAX_BYTES, MAX_LINES
 from wsaios.sdk.admin.maintenance import prune
 
 

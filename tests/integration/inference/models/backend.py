@@ -4,7 +4,7 @@ import socket
 from contextlib import asynccontextmanager, contextmanager
 
 from wsaios import ModelInput
-from wsaios.config.models import model_config
+from wsaios.config.sections.models import model_config
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.model import OpenAiModel
 

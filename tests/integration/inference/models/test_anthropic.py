@@ -13,7 +13,7 @@ from tests.integration.inference.models.batch_plans import plan, run
 from tests.integration.inference.models.weather_tool import CITY, TOOLS
 from tests.servers.anthropic_service import KEY, PRICES, THINKING, anthropic_service, error, events_of, stream
 from wsaios import ModelInput, Scheduler
-from wsaios.config.models import model_config
+from wsaios.config.sections.models import model_config
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.anthropic.model import AnthropicModel
 from wsaios.inference.endpoints import failover

@@ -17,8 +17,8 @@ from wsaios import Scheduler, Usage
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.cli.batch.run import summary_lines
 from wsaios.cli.root import app
+from wsaios.kernel.costs.usage import format_usage
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.kernel.usage import format_usage
 from wsaios.sdk.embedded.scheduler import view_of
 
 PRICE = {"input": 1000, "output": 4000}

@@ -12,7 +12,7 @@ from wsaios import Scheduler
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import Unsupported
 from wsaios.inference.published_prices import published_price
-from wsaios.kernel.usage import format_usage
+from wsaios.kernel.costs.usage import format_usage
 
 AZURE = "https://example.openai.azure.com/openai/v1"
 VERTEX = "https://aiplatform.googleapis.com/v1/projects/p/locations/global/endpoints/openapi"

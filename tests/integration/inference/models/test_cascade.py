@@ -13,7 +13,7 @@ from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.core.cascade import procedure
-from wsaios.scheduler.core.dispatch import breakers
+from wsaios.scheduler.core.dispatch.outages import breakers
 from wsaios.scheduler.service.reuse import index
 
 ROWS = 160

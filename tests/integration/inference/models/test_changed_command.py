@@ -18,7 +18,7 @@ from wsaios import AsyncClient
 from wsaios.batches.plan.planner import prepare
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.requests import WRITTEN_FILES, PutRecords, ScanRecords
 from wsaios.scheduler.service.reuse.forecast import Forecast
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.acceptance.model_service import KEY, Reply, chat, delta, events
 from tests.integration.inference.models.backend import ask, question
-from wsaios.config.models import model_config
+from wsaios.config.sections.models import model_config
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 
 SECRET = "hush4711hush4711hush"  # noqa: S105  # made up

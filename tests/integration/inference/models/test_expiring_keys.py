@@ -13,9 +13,9 @@ from wsaios.bootstrap.log import StderrLog
 from wsaios.config.file import parse_config
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.provider_batches.http import BatchHttp
-from wsaios.kernel.config_version import ModelUpdate
 from wsaios.kernel.errors import InputError, InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
+from wsaios.kernel.storage.config_version import ModelUpdate
 from wsaios.sdk.reload.follower import Follower
 from wsaios.sdk.reload.sources import Change
 from wsaios.sdk.reload.worker import with_update

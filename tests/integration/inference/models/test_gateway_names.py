@@ -9,7 +9,7 @@ from tests.acceptance.model_service import KEY, Reply, chat, error
 from tests.integration.inference.models.backend import question
 from wsaios.bootstrap.log import StderrLog
 from wsaios.config.file import Config
-from wsaios.config.model_prefixes import as_written, declared_model
+from wsaios.config.sections.model_prefixes import as_written, declared_model
 from wsaios.inference.serving.registry import Models, declaration
 
 CLAUDE = "anthropic:claude-haiku-4-5"

@@ -12,9 +12,9 @@ from tests.integration.inference.models.backend import loaded, question, refusin
 from tests.polling import eventually
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Scheduler
-from wsaios.config.cluster import cluster_config
-from wsaios.config.health import HealthConfig
-from wsaios.config.models import model_config
+from wsaios.config.sections.cluster import cluster_config
+from wsaios.config.sections.health import HealthConfig
+from wsaios.config.sections.models import model_config
 from wsaios.engines.health.checker import Checker
 from wsaios.engines.health.probe import Target, problem_of
 from wsaios.engines.provider.classify import cause_of

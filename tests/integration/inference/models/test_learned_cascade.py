@@ -19,8 +19,8 @@ from tests.integration.inference.models.cascades import (
 )
 from tests.polling import eventually
 from wsaios.inference.backend import Backend
-from wsaios.kernel.cascade import describe_cascade
 from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.models.cascade import describe_cascade
 
 ROWS = 400
 

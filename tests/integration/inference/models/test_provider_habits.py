@@ -15,9 +15,9 @@ from tests.integration.inference.models.backend import ask, loaded, question
 from wsaios import Scheduler
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.rate_limit_headers import allowance_of
+from wsaios.kernel.models.thinking import split_thinking
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer
-from wsaios.kernel.thinking import split_thinking
 
 STREAM = {"content-type": "text/event-stream"}
 END = {"choices": [{"index": 0, "delta": {}, "finish_reason": "stop"}]}

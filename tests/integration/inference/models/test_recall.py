@@ -14,8 +14,8 @@ from tests.acceptance.two_models import with_logprobs
 from tests.integration.inference.models.cascades import finish, imported_library, scheduler_for  # noqa: F401
 from tests.polling import eventually
 from wsaios.cli.application import build_app
-from wsaios.kernel.cascade import Cascade, CascadeView, RareLabel, describe_cascade, rare_label_warnings, view_of
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.models.cascade import Cascade, CascadeView, RareLabel, describe_cascade, rare_label_warnings, view_of
 
 ROWS = 300
 RARE = frozenset(range(7, ROWS, 10))

@@ -13,7 +13,7 @@ from tests.integration.inference.models.backend import loaded, question
 from tests.polling import eventually
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios import Scheduler
-from wsaios.config.models import model_config
+from wsaios.config.sections.models import model_config
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.endpoints.state import FAILURES_TO_OPEN
 from wsaios.inference.openai.model import OpenAiModel

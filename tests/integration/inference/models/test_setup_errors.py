@@ -16,7 +16,7 @@ from tests.acceptance.model_service import Reply, error, model_service
 from tests.integration.inference.models.backend import ask, refusing_url
 from tests.servers.certificates import server_context
 from wsaios.engines.provider.classify import cause_of
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.engine import Cause
 from wsaios.system.tls import client_context

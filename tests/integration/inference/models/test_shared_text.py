@@ -9,7 +9,7 @@ from tests.integration.inference.models.reviews import GUIDE, LUNA, MOODS, ask, 
 from tests.servers.gpt_service import refusal
 from wsaios.definitions.json_schema import instruction_for, with_instruction
 from wsaios.inference.formats.instruction import instruction_first
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 
 LABELS = {"negative": GUIDE[:3000], "positive": GUIDE[3000:]}
 SCHEMA = {"type": "object", "description": GUIDE, "required": ["mood"]}

@@ -16,7 +16,7 @@ from tests.servers.system_one_service import INPUT_TOKENS, KEY, VERSION, system_
 from tests.servers.wsaios_serve import Served
 from wsaios import Scheduler
 from wsaios.cli.application import build_app
-from wsaios.config.models import model_config
+from wsaios.config.sections.models import model_config
 from wsaios.inference.published_prices import published_price
 from wsaios.inference.serving.registry import declaration
 from wsaios.kernel.errors import InputError, InvalidInput, TaskFailed

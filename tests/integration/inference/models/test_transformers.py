@@ -24,9 +24,9 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.serving.registry import Models
 from wsaios.inference.serving.structured import Structured
 from wsaios.inference.worker import model as worker
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.errors import ModelUnavailable, TaskFailed
-from wsaios.kernel.model_kinds import LANGUAGE_MODEL
+from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 on_shared_loop = pytest.mark.asyncio(loop_scope="module")

@@ -10,12 +10,12 @@ import msgspec
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, body, outcome, shard, task
 from wsaios.bootstrap.ledgers import ledger_of
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.kernel.ports.ledger import IdempotencyRow, Payload
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, Task
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Failure, Task
+from wsaios.kernel.workflows.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 
 FIRST: Final = 1 << 40
 TABLES: Final = (

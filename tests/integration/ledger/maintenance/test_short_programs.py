@@ -9,12 +9,12 @@ import pytest
 from tests.conformance.ledger.ledger_owner import LedgerOwner, outcome, shard, task
 from wsaios import Scheduler, Settings
 from wsaios.bootstrap.ledgers import ledger_of
-from wsaios.kernel import blobs
-from wsaios.kernel.durable import FUNCTIONS, STEPS, end_of, prefix_of
+from wsaios.kernel.costs.usage import DAY_US
+from wsaios.kernel.functions.durable import FUNCTIONS, STEPS, end_of, prefix_of
 from wsaios.kernel.ports.ledger import RecordsBetween
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task_log import LOGGED, LOGS, AttemptLog, storing
-from wsaios.kernel.usage import DAY_US
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task_log import LOGGED, LOGS, AttemptLog, storing
 from wsaios.scheduler.runtime.sweeps.shutdown import ShutdownSweeps
 from wsaios.sdk.admin.maintenance import prune
 

@@ -147,7 +147,7 @@ async def test_a_replica_can_be_read_and_stood_by_on_but_not_led(cluster):
 
         # The replica replays the leader's renewals, so there the lease does not expire.
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("wsaios.ledger.postgres.ownership._left_s", lambda _: 0.0)
+            patch.setattr("wsaios.ledger.postgres.leadership._left_s", lambda _: 0.0)
             async with doubling(cluster.url()) as standby:
                 assert standby.on_standby
                 assert standby.state.get("colour") == "red"

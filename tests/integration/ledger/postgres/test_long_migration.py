@@ -9,7 +9,7 @@ import pytest
 from tests.conformance.ledger.ledger_owner import LedgerOwner, batch, outcome, shard, task
 from tests.integration.ledger.postgres.older import stop_migrations_at
 from tests.polling import until
-from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.batches.answer_index import IndexEntry
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.kernel.ports.ledger import EntriesOfRequests, LastOccurrences
 from wsaios.ledger.postgres.driver.address import address_of
@@ -29,7 +29,7 @@ def test_a_long_migration_survives_timeouts_and_another_successor_of_a_dead_owne
     monkeypatch.setattr("wsaios.ledger.postgres.schema.migrations", lambda name: [*migrations(name), WAIT_FOR_TEST])
     monkeypatch.setattr("wsaios.ledger.postgres.driver.watchdog.SILENT_S", 1.0)
     monkeypatch.setattr("wsaios.ledger.postgres.driver.session._RESPONSE_TIMEOUT_S", 2.0)
-    monkeypatch.setattr("wsaios.ledger.postgres.ownership.UPGRADE_WAIT_S", 3.0)
+    monkeypatch.setattr("wsaios.ledger.postgres.leadership.UPGRADE_WAIT_S", 3.0)
     with (
         closing(PostgresLedger(f"{url}&options=-cstatement_timeout%3D2000")) as first,
         closing(PostgresLedger(url, lock_wait_s=0.1)) as second,

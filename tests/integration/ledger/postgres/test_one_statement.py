@@ -13,9 +13,9 @@ from tests.servers.fault_proxy import Fault, FaultProxy
 from tests.servers.pgbouncer import pooled
 from wsaios.kernel.errors import Fenced, LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.ledger import Commit, Payload
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.run import Run, RunState, StoredDefinition
 from wsaios.kernel.states import State
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.workflows.run import Run, RunState, StoredDefinition
 from wsaios.ledger.postgres import one_statement
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.ledger import PostgresLedger

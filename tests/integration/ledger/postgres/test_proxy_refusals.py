@@ -10,7 +10,7 @@ import psycopg
 import pytest
 
 from tests.conformance.ledger.ledger_owner import LedgerOwner
-from tests.integration.sdk.copies.helpers import Site
+from tests.integration.sdk.app_workers.helpers import Site
 from tests.polling import eventually, until
 from tests.servers.fault_proxy import Fault, FaultProxy
 from wsaios import AsyncClient, Scheduler, Settings

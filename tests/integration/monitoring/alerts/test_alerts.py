@@ -15,7 +15,7 @@ from tests.integration.scheduler.callbacks.receiver import SECRET, Receiver
 from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.cli.root import app
-from wsaios.config.alerts import alerts_config
+from wsaios.config.sections.alerts import alerts_config
 from wsaios.kernel.errors import InvalidInput
 from wsaios.monitoring.alerts.source import Condition, Source
 

@@ -7,7 +7,7 @@ import pydantic_ai
 import pytest
 
 from tests.acceptance.model_service import model_service
-from tests.integration.sdk.clients.helpers import approvals_of
+from tests.integration.sdk.agents.helpers import approvals_of
 from tests.integration.sdk.transcripts import refund_app
 from tests.polling import eventually
 from tests.servers.otlp import collecting, tree

@@ -1,8 +1,8 @@
 import pytest
 
-from wsaios.config.traces import TracesConfig, export_target, traces_config
+from wsaios.config.sections.traces import TracesConfig, export_target, traces_config
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.trace import TraceContext, parse_traceparent
+from wsaios.kernel.monitoring.trace import TraceContext, parse_traceparent
 
 FILE = TracesConfig("http://file:4318", 0.5)
 IDS = f"{1:032x}-{0xA:016x}"

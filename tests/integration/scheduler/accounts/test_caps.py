@@ -9,8 +9,8 @@ from tests.integration.scheduler.accounts.conftest import PRICE, asking, questio
 from tests.integration.scheduler.accounts.handlers import WAYS, start
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, Scheduler, Settings, errors
-from wsaios.kernel.accounts import ACCOUNTS
-from wsaios.kernel.usage import Cap
+from wsaios.kernel.costs.accounts import ACCOUNTS
+from wsaios.kernel.costs.usage import Cap
 from wsaios.scheduler.requests import ScanRecords
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.sdk.embedded.scheduler import view_of

@@ -15,8 +15,8 @@ from tests.integration.scheduler.callbacks.conftest import Site
 from tests.integration.scheduler.callbacks.receiver import SECRET, Delivery, Receiver
 from wsaios import AsyncClient, Scheduler, Workflow
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, TaskFailed
-from wsaios.kernel.task import CALLBACK_HANDLER
-from wsaios.kernel.views import Status
+from wsaios.kernel.reports.views import Status
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER
 
 
 def flow(number: object) -> Workflow:

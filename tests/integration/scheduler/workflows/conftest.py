@@ -8,7 +8,7 @@ import pytest
 
 from tests.polling import eventually
 from wsaios import Scheduler, Settings
-from wsaios.kernel.views import StepView
+from wsaios.kernel.reports.views import StepView
 from wsaios.scheduler.core.workflows.runs import Runs
 from wsaios.sdk.handles import Run
 

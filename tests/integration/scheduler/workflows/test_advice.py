@@ -11,7 +11,7 @@ from tests.integration.scheduler.workflows.shell import Shell
 from tests.polling import eventually
 from wsaios import AsyncClient, Scheduler, errors
 from wsaios.cli.trigger.commands import trigger
-from wsaios.kernel.trigger import OnEvent, StartWorkflow, TriggerSpec
+from wsaios.kernel.workflows.trigger import OnEvent, StartWorkflow, TriggerSpec
 from wsaios.scheduler.requests import ListWaits
 from wsaios.sdk.embedded.scheduler import view_of
 

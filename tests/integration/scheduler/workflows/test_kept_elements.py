@@ -6,7 +6,7 @@ import pytest
 
 from wsaios import AsyncClient, Context, ModelOutput, Scheduler, errors
 from wsaios.kernel.ids import decode
-from wsaios.kernel.run import RetryPreview
+from wsaios.kernel.workflows.run import RetryPreview
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.workflow_warnings import retry_with_warnings
 from wsaios.sdk.embedded.scheduler import view_of

@@ -23,7 +23,7 @@ def flow(step, name="night"):
 @pytest.fixture
 def outage(service, monkeypatch):
     """The first four calls fail, which is one more than a task has attempts."""
-    monkeypatch.setattr("wsaios.scheduler.core.dispatch.provider_failures._LONGEST_STEP_DELAY_S", 0.01)
+    monkeypatch.setattr("wsaios.scheduler.core.dispatch.outages.provider_failures._LONGEST_STEP_DELAY_S", 0.01)
     monkeypatch.setattr("wsaios.scheduler.core.tasks.reports.backoff_s", lambda *_: 0)
     monkeypatch.setattr("wsaios.scheduler.core.tasks.reports.MIN_REFUSED_WAIT_S", 0)
     service.script = lambda _: error(502, "down") if len(service.requests) <= 4 else None
@@ -65,7 +65,7 @@ async def test_a_triggered_step_waits_out_an_outage_unless_it_handles_failures_i
 
 @pytest.mark.usefixtures("outage")
 async def test_a_longer_outage_fails_the_step(scheduler, service, monkeypatch):
-    monkeypatch.setattr("wsaios.kernel.outage_wait.STEP_OUTAGE_S", 0.05)
+    monkeypatch.setattr("wsaios.kernel.providers.outage_wait.STEP_OUTAGE_S", 0.05)
     service.script = lambda _: error(502, "down")
     assert "down" in (await triggered(scheduler, ASK)).failure.message
     assert len(service.requests) > 3

@@ -16,8 +16,8 @@ from tests.integration.sdk.embedded.commit_faults import Faults
 from wsaios import Workflow
 from wsaios.definitions.workflow.definition import OnFailure
 from wsaios.kernel.errors import MissingExtra, NotPossible, Unacknowledged
-from wsaios.kernel.run import EARLY
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
+from wsaios.kernel.workflows.run import EARLY
 from wsaios.scheduler.expressions import cel
 
 SOON = 20.0

@@ -11,7 +11,7 @@ import wsaios
 from tests.integration.engines.handler_features.sites import started
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ledger.location import locate
-from wsaios.sdk.remote import client as client_module
+from wsaios.sdk.client import client as client_module
 
 
 @pytest.fixture

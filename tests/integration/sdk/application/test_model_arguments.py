@@ -29,7 +29,7 @@ import wsaios
 from tests.integration.sdk.application import refunds
 from tests.integration.sdk.application.refunds import ARRIVED, SENT, PartialRefund, Refund, refund
 from tests.polling import TIMEOUT_S
-from wsaios.engines.invoke import sent_arguments
+from wsaios.engines.invoke.signatures import sent_arguments
 from wsaios.engines.invoke.warned import WARNED
 from wsaios.kernel.errors import InvalidInput
 from wsaios.ledger.postgres.driver.address import address_of

@@ -11,7 +11,7 @@ import wsaios
 from tests.integration.sdk.application import refunds
 from tests.integration.sdk.application.refunds import SENT, PartialRefund, Refund
 from tests.polling import TIMEOUT_S
-from wsaios.engines.invoke import registered, sent_rows
+from wsaios.engines.invoke.signatures import registered, sent_rows
 from wsaios.engines.invoke.warned import WARNED
 
 ROWS = [{"request": request} for request in (Refund(order=1), Refund(order=2), SENT, SENT)]

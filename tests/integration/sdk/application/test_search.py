@@ -10,9 +10,9 @@ from typer.testing import CliRunner
 
 import wsaios
 from tests.polling import eventually
-from wsaios.cli import search as cli_search
-from wsaios.cli import task_list
-from wsaios.cli.task import task as task_commands
+from wsaios.cli.common import search as cli_search
+from wsaios.cli.task import listing as task_list
+from wsaios.cli.task.commands import task as task_commands
 from wsaios.cli.workflow.runs import runs as run_commands
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.service.storage import timed_scan

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 import wsaios
 from tests.polling import eventually
-from wsaios.cli.task import task as commands
+from wsaios.cli.task.commands import task as commands
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 from wsaios.scheduler.service.inspection import task_search
 

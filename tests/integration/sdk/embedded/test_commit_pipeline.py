@@ -13,7 +13,7 @@ from wsaios import Scheduler, errors
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.ports.events import OpenBatch, SealBatch, StageRows, Submit
 from wsaios.kernel.ports.ledger import Commit, Committed
-from wsaios.kernel.task import Batch, NewTask
+from wsaios.kernel.tasks.task import Batch, NewTask
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.submission.row_buffer import CHUNK_ROWS
 from wsaios.scheduler.service.submit import Limits

@@ -11,7 +11,7 @@ from tests.integration.sdk.embedded.conftest import Gate
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, Scheduler, errors
 from wsaios.kernel.ports.ledger import Commit, Committed, RecoveryState
-from wsaios.kernel.task import Delivery
+from wsaios.kernel.tasks.task import Delivery
 
 
 @pytest.mark.parametrize("applied", [False, True])

@@ -22,7 +22,7 @@ from wsaios.cli.simulate.settings import setting_of
 from wsaios.definitions.calls import MAX_STAGES
 from wsaios.kernel.policy import PROFILES, Ordering, Priority
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HISTORY_KEPT
+from wsaios.kernel.tasks.task import HISTORY_KEPT
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.simulation.replay import Replay, ReplaySettings

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from wsaios import AsyncClient, Scheduler, errors
-from wsaios.ledger.ownership import OwnerLock, current_holder
+from wsaios.ledger.leadership import OwnerLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
 
 LIMIT_S = 30

@@ -7,7 +7,7 @@ import pytest
 
 from tests.integration.sdk.embedded.conftest import Gate
 from wsaios import Context, LaneSpec, RetryAfter, Scheduler, Settings, Stage, errors
-from wsaios.cli.views import not_replayed_lines
+from wsaios.cli.common.views import not_replayed_lines
 
 
 def add(n: int) -> int:

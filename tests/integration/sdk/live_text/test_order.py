@@ -7,8 +7,8 @@ import pytest
 from tests.integration.sdk.live_text.screen import Screen
 from wsaios import AsyncClient, Context, errors
 from wsaios.kernel.ids import decode
-from wsaios.kernel.live_text import TextCursor, TextPiece
 from wsaios.kernel.ports.engine import ProgressReport
+from wsaios.kernel.tasks.live_text import TextCursor, TextPiece
 from wsaios.scheduler.requests import ReadTexts
 
 

@@ -10,7 +10,7 @@ from tests.integration.sdk.live_text.screen import Screen
 from tests.polling import eventually
 from wsaios import AsyncClient, Client, Context, LaneSpec, Scheduler, TextPiece, errors
 from wsaios.kernel.ids import decode
-from wsaios.kernel.live_text import PART_BYTES, TASK_BYTES, TextCursor
+from wsaios.kernel.tasks.live_text import PART_BYTES, TASK_BYTES, TextCursor
 from wsaios.scheduler.requests import ReadTexts
 from wsaios.scheduler.service.calls import live_texts
 

@@ -25,7 +25,7 @@ from tests.servers.etcd import served_etcd
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_worker import WorkerProcess
 from wsaios.bootstrap.log import StderrLog
-from wsaios.config.cluster import ClusterConfig
+from wsaios.config.sections.cluster import ClusterConfig
 from wsaios.sdk.reload.sources import ConfigKey
 from wsaios.transport.cluster.etcd import Etcd, _base64
 

@@ -1,8 +1,8 @@
 """Run a handler, and shorten its transcript to what was said."""
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.sdk.clients.helpers import start
-from wsaios.cli.transcript import part_text
+from tests.integration.sdk.agents.helpers import start
+from wsaios.cli.common.transcript import part_text
 
 
 async def transcript_of(scheduler, handler):

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.integration.sdk.clients.helpers import async_client, user
+from tests.integration.sdk.agents.helpers import async_client, user
 from wsaios import Context, Scheduler
 from wsaios.clients import durable, step
 

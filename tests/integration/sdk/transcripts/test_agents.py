@@ -9,7 +9,7 @@ from pydantic_ai.models.test import TestModel
 
 from tests.acceptance.model_service import USAGE, Reply, chat, error
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.sdk.clients.helpers import approvals_of, ask, async_client, failure_of, start, user
+from tests.integration.sdk.agents.helpers import approvals_of, ask, async_client, failure_of, start, user
 from tests.integration.sdk.transcripts.helpers import outline, said, transcript_of
 from tests.integration.sdk.transcripts.refund_app import STORY, TOOLS, support
 from tests.polling import eventually

@@ -6,13 +6,13 @@ from contextlib import suppress
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.sdk.clients.helpers import start, user
+from tests.integration.sdk.agents.helpers import start, user
 from tests.integration.sdk.transcripts.helpers import outline, said, transcript_of
 from tests.polling import eventually
 from wsaios import Context, errors
 from wsaios.clients import durable, step
+from wsaios.kernel.functions.transcript import decode_page
 from wsaios.kernel.ids import decode
-from wsaios.kernel.transcript import decode_page
 from wsaios.scheduler.requests import TaskTranscript
 from wsaios.scheduler.service.transcripts import reader
 from wsaios.sdk.embedded.scheduler import view_of

@@ -4,11 +4,11 @@ import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
 from tests.integration.engines.durable.helpers import advance
-from tests.integration.sdk.clients.helpers import start, user
+from tests.integration.sdk.agents.helpers import start, user
 from tests.integration.sdk.transcripts.helpers import said, transcript_of
 from tests.polling import eventually
 from wsaios import Context, Scheduler, Settings, errors
-from wsaios.kernel.transcript import REQUESTED, REQUESTS
+from wsaios.kernel.functions.transcript import REQUESTED, REQUESTS
 from wsaios.scheduler.core.durable import kept_requests
 from wsaios.scheduler.requests import OverviewOf, ScanRecords
 from wsaios.sdk.embedded.scheduler import view_of

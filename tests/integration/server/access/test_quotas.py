@@ -9,8 +9,8 @@ from tests.integration.server.access.service import flow, hold, started
 from tests.polling import eventually
 from tests.servers.redis import MISSING, RedisServer
 from wsaios import ModelOutput, Rate
-from wsaios.config.access import AccessConfig
 from wsaios.config.file import read_config
+from wsaios.config.sections.access import AccessConfig
 from wsaios.kernel.errors import Forbidden, InputError, InvalidInput, QuotaExceeded, RateLimited
 from wsaios.scheduler import requests
 from wsaios.server.access.gate import Access

@@ -7,7 +7,7 @@ from wsaios import FairShare, Limit
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownTask
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.records import Records
 from wsaios.server.access.identity import Role

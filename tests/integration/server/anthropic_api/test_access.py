@@ -8,7 +8,7 @@ from tests.integration.server.service.helpers import ok, unique
 from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
-from wsaios.config.access import access_config
+from wsaios.config.sections.access import access_config
 from wsaios.kernel.errors import InvalidInput
 
 RAISE = ("false", False)

@@ -15,7 +15,7 @@ from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, ON_SQLITE, Served
 from wsaios import Scheduler
 from wsaios.cli.root import app
-from wsaios.config.models import model_config
+from wsaios.config.sections.models import model_config
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 
 URL = "/v1/rerank"

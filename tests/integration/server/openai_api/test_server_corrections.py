@@ -11,7 +11,7 @@ from tests.integration.server.service.helpers import ok
 from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
-from wsaios.config.health import HealthConfig
+from wsaios.config.sections.health import HealthConfig
 from wsaios.inference.openai.context_window import may_ask
 
 CHAT = "/chat/completions"

@@ -10,7 +10,7 @@ import pytest
 from tests.integration.server.service.helpers import APP, ok
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client, errors
-from wsaios.config.access import Workload, access_config
+from wsaios.config.sections.access import Workload, access_config
 from wsaios.server.access.spiffe import identity_of
 
 CONFIG = """

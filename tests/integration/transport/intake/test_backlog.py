@@ -20,8 +20,8 @@ from wsaios.kernel.errors import (
     Unacknowledged,
     WrongVersion,
 )
-from wsaios.kernel.intake import IntakeRecord
 from wsaios.kernel.ports.events import AdmitTasks
+from wsaios.kernel.tasks.intake import IntakeRecord
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.core.core import Core

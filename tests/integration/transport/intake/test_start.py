@@ -11,7 +11,7 @@ from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.ports.events import Submit
 from wsaios.scheduler.core.tasks.admission import Admission
-from wsaios.sdk.embedded.ownership import Ownership
+from wsaios.sdk.embedded.leadership import Ownership
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.handles import Task
 from wsaios.transport.postgres import intake_reader, server

@@ -9,11 +9,11 @@ import typer.main
 import wsaios
 from wsaios.batches.map.job import MapJob
 from wsaios.batches.map.options import ALIASES, NAMES, RunOptions, parse
-from wsaios.batches.plan.request import BatchRequest
-from wsaios.batches.plan.supplied import Supplied
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.cli.batch.commands import batch
 from wsaios.cli.batch.flags import RunFlags
-from wsaios.config.prices import Price
+from wsaios.config.sections.prices import Price
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.options import TableOptions
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from tests.unit.tables.formats.chunking import cut, cuts, read_rows
 from wsaios.batches.rows.reader import RowSelection, check, entries
 from wsaios.kernel.errors import InputError, InvalidInput
-from wsaios.kernel.task import MAX_PAYLOAD_BYTES
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.formats.rows import Findings, Row
 

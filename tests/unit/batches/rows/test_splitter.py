@@ -12,7 +12,7 @@ from wsaios.batches.rows.splitter import Splitter, cut
 from wsaios.batches.rows.stored_parts import StoredSplit
 from wsaios.definitions.schema_types import label_lists
 from wsaios.definitions.template import template_of
-from wsaios.kernel.views import RowResult
+from wsaios.kernel.reports.views import RowResult
 from wsaios.tables.formats.rows import Row
 
 PIECES = ["word", " ", ". ", ".\n", "\r\n", "\n\n", "合同", "。", "。”", "😀", "\u3000", "x" * 150, " " * 350]

@@ -10,7 +10,7 @@ import pytest
 from tests.unit.engines.invoke.typed_handlers import Mode, Page
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.signature import Argument
+from wsaios.kernel.tasks.signature import Argument
 
 
 def converted(annotation, cell, *, required=True, **options):

@@ -13,7 +13,7 @@ from wsaios.batches.run.file_run import BatchRun
 from wsaios.kernel.errors import InputError, LedgerUnavailable, NotPossible
 from wsaios.ledger.sqlite.ledger import SqliteLedger
 from wsaios.scheduler.runtime import recovery
-from wsaios.sdk.remote.client import AsyncClient
+from wsaios.sdk.client.client import AsyncClient
 
 
 async def states(bench: Bench) -> list[str]:

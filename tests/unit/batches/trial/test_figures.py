@@ -10,8 +10,8 @@ from sklearn.preprocessing import MultiLabelBinarizer
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.report import trial_lines
 from wsaios.batches.trial.scores import Score
-from wsaios.kernel.batch_definition import label_schema
-from wsaios.kernel.wilson import wilson_interval
+from wsaios.kernel.batches.batch_definition import label_schema
+from wsaios.kernel.statistics.wilson import wilson_interval
 
 LABELS = ["common", "rare", "never given", "never expected"]
 

@@ -3,10 +3,10 @@ import pytest
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.scores import RowScore, Score
 from wsaios.definitions.fields import schema_of_fields
-from wsaios.kernel.batch_definition import label_schema
+from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.trial_views import Confusion, ItemFigures
-from wsaios.kernel.wilson import wilson_interval
+from wsaios.kernel.reports.trial_views import Confusion, ItemFigures
+from wsaios.kernel.statistics.wilson import wilson_interval
 
 SCHEMA = {"type": "object", "properties": {"Due Date": {}, "total": {}}}
 

@@ -6,7 +6,7 @@ import pytest
 
 from wsaios.cli.terminal.output import fields, plain, print_json, table
 from wsaios.kernel.message import option
-from wsaios.kernel.views import Transition, Why
+from wsaios.kernel.reports.views import Transition, Why
 
 AT = datetime(2026, 1, 2, 3, 4, 5, 678_000, UTC)
 

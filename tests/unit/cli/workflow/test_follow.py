@@ -3,7 +3,7 @@
 import pytest
 
 from wsaios.cli.workflow.follow import _visible_steps
-from wsaios.kernel.views import StepView
+from wsaios.kernel.reports.views import StepView
 
 
 @pytest.mark.parametrize("state, shown", [("running", "s30"), ("retrying", "s30"), ("succeeded", "s0")])

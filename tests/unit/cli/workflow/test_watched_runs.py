@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from wsaios.batches.sharing.presence import presence_on
 from wsaios.cli.workflow.follow import _follow
 from wsaios.kernel.ids import encode
-from wsaios.kernel.views import RunView
+from wsaios.kernel.reports.views import RunView
 from wsaios.scheduler import requests
 from wsaios.sdk.workflow_command.host import WorkflowCommand, WorkflowHost
 

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from wsaios.cli.transcript import part_text
+from wsaios.cli.common.transcript import part_text
 from wsaios.definitions.transcripts.messages import answer_messages, messages_of, without_secrets
 
 

@@ -4,8 +4,8 @@ import pytest
 
 from wsaios.definitions.transcripts import request_pieces
 from wsaios.definitions.transcripts.request_pieces import PieceReader, RequestCutter
-from wsaios.kernel.task import HandlerSpec, ModelSpec
-from wsaios.kernel.transcript import decode_request
+from wsaios.kernel.functions.transcript import decode_request
+from wsaios.kernel.tasks.task import HandlerSpec, ModelSpec
 
 SPECS = {"model/m": HandlerSpec("model/m", "default", model=ModelSpec(embeds=False, system="Be brief"))}
 

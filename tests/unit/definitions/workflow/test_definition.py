@@ -5,7 +5,7 @@ import inspect
 import msgspec
 
 from wsaios.definitions.workflow.definition import Definition, Step, canonical, version_of
-from wsaios.kernel.task import CallOptions, Options
+from wsaios.kernel.tasks.task import CallOptions, Options
 
 TEXT = b"""{"name":"n","steps":[
     {"max_attempts":5,"id":"a","handler":"h","delivery":"at_most_once","backoff_max_s":9},

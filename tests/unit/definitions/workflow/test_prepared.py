@@ -9,7 +9,7 @@ from wsaios.definitions.workflow.inputs import bind_input
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.definitions.workflow.prepared import Output, PreparedStep
 from wsaios.kernel.errors import ExpressionFailed, InvalidInput
-from wsaios.kernel.task import Options
+from wsaios.kernel.tasks.task import Options
 
 FLOW = plan(
     """\

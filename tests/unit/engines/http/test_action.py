@@ -19,7 +19,7 @@ from wsaios.engines.http import (
     Unreachable,
 )
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import REFUSALS
+from wsaios.kernel.tasks.limit import REFUSALS
 
 PUBLIC = "93.184.216.34"
 Reply = bytes | Callable[[str], bytes]

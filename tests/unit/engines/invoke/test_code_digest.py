@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.engines.invoke.code_digest import code_digest
+from wsaios.engines.invoke.code.code_digest import code_digest
 
 CELL = """
 import functools

@@ -8,7 +8,7 @@ import pytest
 
 from wsaios.engines.invoke.blocking import run_blocking
 from wsaios.engines.invoke.durable.connection import Connection
-from wsaios.kernel.durable import StepRecord, StepWait
+from wsaios.kernel.functions.durable import StepRecord, StepWait
 from wsaios.scheduler.requests import AwaitStep, SuspendCall
 
 

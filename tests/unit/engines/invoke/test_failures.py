@@ -15,7 +15,7 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.local import GiveUp, RetryAfter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Verdict
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 ANY = Handler("any", dict, "thread", coroutine=False)
 

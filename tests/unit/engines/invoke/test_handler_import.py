@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from wsaios.engines.invoke.handler_import import import_function
+from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
 
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from pydantic import BaseModel, ConfigDict, model_validator
 
-from wsaios.engines.invoke.annotations import Conversion
+from wsaios.engines.invoke.signatures.annotations import Conversion
 from wsaios.engines.invoke.warned import WARNED
 
 PRIVATE = "account5550123"

@@ -23,7 +23,7 @@ from wsaios.kernel.ports.engine import (
     Work,
     WorkerLost,
 )
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 R = TypeVar("R", bound=Report)
 LANES = {"default": LaneSpec("default", 4), "thread": LaneSpec("thread", 2, "thread")}

@@ -9,10 +9,10 @@ import pytest
 from wsaios.engines.local import Handlers
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
-from wsaios.engines.local.owner import LocalOwner
+from wsaios.engines.local.leader import LocalOwner
 from wsaios.engines.local.tracker import Tracker
-from wsaios.kernel.durable import StepWait
 from wsaios.kernel.errors import NotPossible, NotRunning
+from wsaios.kernel.functions.durable import StepWait
 from wsaios.scheduler.requests import AwaitStep, HandlerOf, ParkCall, ResultOf
 
 ATTEMPTS = [SimpleNamespace(task=1, fence=1)]

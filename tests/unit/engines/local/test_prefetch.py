@@ -2,7 +2,7 @@
 
 from wsaios.engines.local.prefetch import AHEAD_US, PrefetchEstimator
 from wsaios.kernel.ports.engine import Prefetch
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 LANE = LaneSpec("pool", 2, "process")
 

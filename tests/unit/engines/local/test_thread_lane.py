@@ -19,7 +19,7 @@ from tests.polling import eventually
 from tests.unit.engines.local.running import Running, running
 from wsaios.engines.local import thread_lane
 from wsaios.kernel.ports.engine import Ended, Freed, Prefetch, Replaced, Returned, Verdict
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 VARIABLE: contextvars.ContextVar[str] = contextvars.ContextVar("VARIABLE", default="unset")
 ONE = {"one": LaneSpec("one", 1, "thread")}

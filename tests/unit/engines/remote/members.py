@@ -3,7 +3,7 @@
 from tests.unit.engines.remote.lanes import works
 from wsaios.engines.remote.messages import Heartbeat, Load, Offer, Registration
 from wsaios.engines.remote.roster import Member
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 
 def call(number, deaths=0):

@@ -9,9 +9,9 @@ from wsaios.engines.remote.balancer import Balancer
 from wsaios.engines.remote.capacity import Capacity
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.supply import Supply, supply_of
-from wsaios.kernel.limit import Limit, amounts
 from wsaios.kernel.ports.engine import Attempt, Work
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.limit import Limit, amounts
+from wsaios.kernel.tasks.task import HandlerSpec
 
 
 def worker(name, slots=1000, handlers=("h",), limit=None, **offered):

@@ -12,7 +12,7 @@ from wsaios.engines.remote.matching import Needs, matching
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.kernel.codec.hints import encode_hints
 from wsaios.kernel.ports.engine import Attempt, Work
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 Old = create_model("Refund", order=(int, ...))
 New = create_model("Refund", order=(int, ...), amount=(int, 100))

@@ -1,6 +1,6 @@
 """Which schedulers a worker obeys."""
 
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.remote.installation import Installation, installation_of
 
 OWN = RemoteLane("celery", file="/production/wsaios.toml")

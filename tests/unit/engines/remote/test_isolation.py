@@ -8,7 +8,7 @@ from tests.polling import eventually
 from tests.unit.engines.remote.lanes import Lane, ended
 from tests.unit.engines.remote.members import call, member
 from tests.unit.scheduler.rig import Rig
-from wsaios.config.lanes import RemoteLane
+from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.calls import Calls
 from wsaios.engines.remote.engine import Ownership
@@ -17,7 +17,7 @@ from wsaios.engines.remote.stalls import OVERRUN_S, stall_notice
 from wsaios.kernel.ports.engine import AttemptRef, SlotReleased, WorkerLost
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
 
 
 @pytest.mark.parametrize("slots, deaths, most", [(4, 1, 4), (4, 2, 1), (100, 2, 12), (100, 3, 1), (1000, 3, 15)])

@@ -7,7 +7,7 @@ from tests.unit.engines.remote.members import call, member
 from wsaios.engines.remote.calls import Calls
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.kernel.ports.engine import Returned, SlotReleased
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 MODEL_CALL = replace(call(9), handler="model/chat")
 

@@ -8,7 +8,7 @@ from wsaios.engines.remote.matching import matching, needs_of
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.supply import Supply, supply_of
 from wsaios.kernel.ports.engine import Attempt, Work
-from wsaios.kernel.task import Codec, HandlerSpec
+from wsaios.kernel.tasks.task import Codec, HandlerSpec
 
 
 def worker(name, handler="work", *, fields=(), release="1", started_s=0.0, **spec):

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from wsaios import ModelInput
-from wsaios.config.models import EndpointConfig
+from wsaios.config.sections.models import EndpointConfig
 from wsaios.inference.endpoints.balancer import Balancer
 from wsaios.inference.endpoints.prefixes import prefixes_of
 from wsaios.inference.endpoints.state import FAILURES_TO_OPEN, OPEN_S, EndpointState

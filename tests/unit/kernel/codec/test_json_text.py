@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wsaios.kernel.codec.json_text import MAX_DEPTH, JsonWriter
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 NAN, INF = math.nan, math.inf
 LEAVES = st.none() | st.booleans() | st.integers() | st.floats() | st.text(st.characters(exclude_categories=["Cs"]))

@@ -1,6 +1,6 @@
 """A queue with workers, stepped once a second through the monitor's state machines."""
 
-from wsaios.config.alerts import alerts_config
+from wsaios.config.sections.alerts import alerts_config
 from wsaios.monitoring.alerts.alerts import AlertLog
 from wsaios.monitoring.alerts.degrading import Degrading
 from wsaios.monitoring.alerts.scaling import PoolSize, Scaling

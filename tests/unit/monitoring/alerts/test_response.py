@@ -6,8 +6,8 @@ from random import Random
 import pytest
 
 from tests.unit.monitoring.alerts.simulated_lane import SimulatedLane
-from wsaios.config.alerts import AlertsConfig, DegradeConfig
-from wsaios.kernel.run import Published, PublishedVersion, Run, RunState
+from wsaios.config.sections.alerts import AlertsConfig, DegradeConfig
+from wsaios.kernel.workflows.run import Published, PublishedVersion, Run, RunState
 from wsaios.monitoring.alerts.alerts import AlertLog
 from wsaios.monitoring.alerts.canaries import Canaries
 from wsaios.monitoring.alerts.scaling import PoolSize, Scaled, Scaling

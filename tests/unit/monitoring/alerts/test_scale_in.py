@@ -2,7 +2,7 @@
 
 import pytest
 
-from wsaios.config.alerts import alerts_config
+from wsaios.config.sections.alerts import alerts_config
 from wsaios.monitoring.alerts.alerts import AlertLog
 from wsaios.monitoring.alerts.scaling import PoolSize, Scaled, Scaling
 from wsaios.monitoring.alerts.source import Condition, LaneSample, RunningTask, Sample

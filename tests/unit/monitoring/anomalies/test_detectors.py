@@ -6,7 +6,13 @@ from random import Random
 
 import pytest
 
-from wsaios.config.anomalies import FailuresConfig, ForecastConfig, OverdueConfig, ResourcesConfig, anomalies_config
+from wsaios.config.sections.anomalies import (
+    FailuresConfig,
+    ForecastConfig,
+    OverdueConfig,
+    ResourcesConfig,
+    anomalies_config,
+)
 from wsaios.kernel.errors import InvalidInput
 from wsaios.monitoring.alerts.source import LaneSample
 from wsaios.monitoring.anomalies.failures import Failures
@@ -185,6 +191,6 @@ def test_a_wrong_setting_is_named(table, path):
 
 
 def test_the_lstm_without_torch_names_its_extra(monkeypatch):
-    monkeypatch.setattr("wsaios.config.anomalies.find_spec", lambda _: None)
+    monkeypatch.setattr("wsaios.config.sections.anomalies.find_spec", lambda _: None)
     with pytest.raises(InvalidInput, match=r"anomalies\.forecast\.model.*\[lstm\]"):
         anomalies_config("anomalies", {"forecast": {"model": "lstm"}})

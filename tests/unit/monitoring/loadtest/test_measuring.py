@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from wsaios.kernel.alert import Action, Alert, AlertList
+from wsaios.kernel.monitoring.alert import Action, Alert, AlertList
 from wsaios.monitoring.loadtest.chart import chart
 from wsaios.monitoring.loadtest.generator import Generator
 from wsaios.monitoring.loadtest.observer import events_of

@@ -7,9 +7,9 @@ import pytest
 
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.live_text import TextCursor
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.record import MODEL_CACHE
+from wsaios.kernel.storage.record import MODEL_CACHE
+from wsaios.kernel.tasks.live_text import TextCursor
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.call_rules import _RULES, Caller, rule_of
 

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from wsaios.kernel.codec.json_value import MAX_BYTES, MAX_DEPTH
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.goals.state_value import MAX_PARTS
 from wsaios.kernel.ports.change import Change
-from wsaios.kernel.state_value import MAX_PARTS
 from wsaios.scheduler.components.state import StateStore
 
 Told = tuple[str, Any, Any]

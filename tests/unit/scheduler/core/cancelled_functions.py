@@ -1,10 +1,10 @@
 """Start a durable function on a rig, stop it, and find its clean-up tasks."""
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 from wsaios.kernel.ports.durable_events import WriteStep
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 
 def after_a_step(**options):

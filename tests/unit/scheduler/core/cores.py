@@ -6,7 +6,7 @@ from tests.doubles.ledger import SimLedger
 from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Effects, Reported, Submit
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
 

@@ -3,14 +3,14 @@
 import msgspec
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.batch_definition import BatchDefinition, put_definition, stop_of
-from wsaios.kernel.durable import StepWait
+from wsaios.kernel.batches.batch_definition import BatchDefinition, put_definition, stop_of
+from wsaios.kernel.costs.usage import Spend
+from wsaios.kernel.functions.durable import StepWait
+from wsaios.kernel.functions.stop_report import StopReport
 from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Act, DefineBatch, LookedUp, OpenBatch, Reported, Scope, SealBatch, StageRows
-from wsaios.kernel.stop_report import StopReport
-from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.tasks.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.service.reuse.index import find_rows
 
 MODEL = "model/chat"

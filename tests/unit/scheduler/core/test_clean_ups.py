@@ -3,12 +3,12 @@
 import pytest
 
 from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, clean_ups
-from wsaios.kernel.durable import StepError, StepRecord
+from wsaios.kernel.functions.durable import StepError, StepRecord
 from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WriteStep
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict, WorkerLost
 from wsaios.kernel.ports.events import Act, Reported, Scope
-from wsaios.kernel.stage import Stage
-from wsaios.kernel.task import Options
+from wsaios.kernel.tasks.stage import Stage
+from wsaios.kernel.tasks.task import Options
 
 # These entries are written out, because workers of earlier releases send them.
 IN_STEP = "\x1ein step"

@@ -7,7 +7,7 @@ from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Effects, Hold, Reported, Submit
 from wsaios.kernel.ports.ledger import Committed
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, HandlerSpec, NewTask, Options
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, NewTask, Options
 
 
 def test_a_commit_on_its_way_is_not_changed_by_what_is_taken_in_meanwhile() -> None:

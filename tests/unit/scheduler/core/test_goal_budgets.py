@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from wsaios.kernel.costs.usage import BILLION, Cap, Spend
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import Budget
-from wsaios.kernel.usage import BILLION, Cap, Spend
 from wsaios.scheduler.core.goals.budgets import GoalBudgets
 from wsaios.scheduler.core.goals.plans import GoalPlan
 

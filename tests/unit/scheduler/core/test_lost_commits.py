@@ -5,7 +5,7 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ports.engine import Ended, Freed, Verdict
 from wsaios.kernel.ports.events import Hold, Reported
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 
 def test_a_task_does_not_get_the_fence_of_a_call_that_still_runs():

@@ -4,11 +4,11 @@ import pytest
 
 from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, clean_ups
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.durable import StepRecord, StepWait
+from wsaios.kernel.functions.durable import StepRecord, StepWait
 from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WatchStep, WriteStep
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Reported
-from wsaios.kernel.task import Failure, NewTask
+from wsaios.kernel.tasks.task import Failure, NewTask
 
 PAGE = 200
 

@@ -4,15 +4,15 @@ import pytest
 
 from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, clean_ups
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.clean_ups import LISTED_US, RECENTLY_UNFINISHED, UNFINISHED, decode_unfinished, recent_key
-from wsaios.kernel.durable import StepRecord, end_of, prefix_of
+from wsaios.kernel.functions.clean_ups import LISTED_US, RECENTLY_UNFINISHED, UNFINISHED, decode_unfinished, recent_key
+from wsaios.kernel.functions.durable import StepRecord, end_of, prefix_of
+from wsaios.kernel.functions.stop_report import BEFORE_FIRST_STEP, EMPTY_REPORT, LEFT_TO_TASK, NO_REPORT, StopReport
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WriteStep
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Freed, Verdict, WorkerLost
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.ports.ledger import RecordsBetween
-from wsaios.kernel.stop_report import BEFORE_FIRST_STEP, EMPTY_REPORT, LEFT_TO_TASK, NO_REPORT, StopReport
-from wsaios.kernel.task import Failure, NewTask, Options
+from wsaios.kernel.tasks.task import Failure, NewTask, Options
 from wsaios.scheduler.core.durable import unfinished
 
 FAILED = StopReport(failed=("free",), interrupted=("pay",), clean_up="failed")

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
-from wsaios.kernel.durable import StepWait
+from wsaios.kernel.functions.durable import StepWait
 from wsaios.kernel.ports.durable_events import Suspend, WatchStep
-from wsaios.kernel.task import NewTask
-from wsaios.kernel.trigger import OnEvent
+from wsaios.kernel.tasks.task import NewTask
+from wsaios.kernel.workflows.trigger import OnEvent
 from wsaios.scheduler import core
 from wsaios.sdk.workflows import Workflow
 

@@ -7,7 +7,7 @@ import pytest
 from tests.doubles.ledger import SimLedger
 from tests.unit.scheduler.core.cores import NOW_US, ended, new_core, submitted
 from wsaios.kernel.ports.events import Effects, Event
-from wsaios.kernel.task import NO_OPTIONS, HandlerSpec, Options
+from wsaios.kernel.tasks.task import NO_OPTIONS, HandlerSpec, Options
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.linger import LONGEST_S, Linger
 from wsaios.scheduler.runtime.waiters import Waiters

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import msgspec
 
-from wsaios.config.access import AccessConfig, Quota
-from wsaios.kernel.task import Batch, BatchState, HandlerSpec
+from wsaios.config.sections.access import AccessConfig, Quota
+from wsaios.kernel.tasks.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler import requests
 from wsaios.server.access.gate import Access
 from wsaios.server.access.identity import Identity, role_of

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.unit.server.access.guards import Guarded
-from wsaios.config.access import AccessConfig, JwtConfig
+from wsaios.config.sections.access import AccessConfig, JwtConfig
 from wsaios.kernel.errors import RateLimited, Unauthenticated
 from wsaios.server.access.gate import Access
 from wsaios.server.access.identity import Identity, Role

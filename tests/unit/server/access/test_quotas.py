@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from tests.unit.server.access.guards import Guarded, batch_open, definition, request_name
-from wsaios.config.access import Quota
+from wsaios.config.sections.access import Quota
+from wsaios.kernel.batches.stored_text import StoredText
 from wsaios.kernel.errors import Forbidden, NotRunning, QuotaExceeded
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.states import State
-from wsaios.kernel.stored_text import StoredText
 from wsaios.scheduler import requests
 
 DATA = b"1" * 600

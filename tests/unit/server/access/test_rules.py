@@ -7,10 +7,10 @@ import pytest
 
 from tests.unit.server.access.guards import Guarded, batch_open, definition, request_name
 from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownHandler, UnknownWorkflow
-from wsaios.kernel.live_text import UNKNOWN_TASK, TextCursor, TextPage
 from wsaios.kernel.ports.events import Scope
-from wsaios.kernel.trigger import OnChange, OnEvent, StartTask, StartWorkflow, TriggerSpec
-from wsaios.kernel.views import Why
+from wsaios.kernel.reports.views import Why
+from wsaios.kernel.tasks.live_text import UNKNOWN_TASK, TextCursor, TextPage
+from wsaios.kernel.workflows.trigger import OnChange, OnEvent, StartTask, StartWorkflow, TriggerSpec
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.locks import SERVER_TENANT
 

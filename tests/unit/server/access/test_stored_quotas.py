@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from tests.unit.server.access.guards import Guarded
+from wsaios.kernel.costs.quota import QuotaView
+from wsaios.kernel.costs.usage import Usage
 from wsaios.kernel.errors import Forbidden, QuotaExceeded
-from wsaios.kernel.quota import QuotaView
-from wsaios.kernel.record import Record
-from wsaios.kernel.usage import Usage
+from wsaios.kernel.storage.record import Record
 from wsaios.scheduler import requests
 
 SUBMIT = requests.SubmitOne("echo", b"{}", {}, "")

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 from wsaios.kernel.errors import NotRunning
-from wsaios.kernel.views import Overview, Status
+from wsaios.kernel.reports.views import Overview, Status
 from wsaios.scheduler.requests import OverviewOf
 from wsaios.server.rest.activity import KEPT_S, Activity
 

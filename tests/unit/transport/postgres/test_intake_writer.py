@@ -5,8 +5,8 @@ from typing import Any, cast
 import pytest
 
 from wsaios.kernel.errors import LedgerUnavailable, Unacknowledged
-from wsaios.kernel.intake import IntakeTask
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.intake import IntakeTask
+from wsaios.kernel.tasks.task import NewTask
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.transport.postgres.intake_writer import IntakeWriter
 

@@ -9,7 +9,7 @@ from wsaios.batches.results.joined_parts import joined_pages
 from wsaios.batches.results.reader import Ask
 from wsaios.batches.rows.stored_parts import split_in
 from wsaios.kernel.ids import decode
-from wsaios.kernel.views import BatchView, RowResult
+from wsaios.kernel.reports.views import BatchView, RowResult
 from wsaios.scheduler.requests import BatchRowsOf, ListBatches
 from wsaios.scheduler.service.batches.batch_runs import MAX_BATCHES
 from wsaios.tables.formats.header import folded

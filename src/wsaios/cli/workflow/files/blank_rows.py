@@ -4,7 +4,12 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import combinations
 
-from wsaios.batches.plan.blank_rows import deciding_placeholder, empty_placeholders, leave_out_rows, note_often_empty
+from wsaios.batches.plan.inputs.blank_rows import (
+    deciding_placeholder,
+    empty_placeholders,
+    leave_out_rows,
+    note_often_empty,
+)
 from wsaios.batches.rows.reader import RowSelection
 from wsaios.cli.workflow.files.columns import ExpectedColumns
 from wsaios.definitions.batch_definitions import no_effect

@@ -7,7 +7,7 @@ from operator import or_
 from types import NoneType
 from typing import Any, Final
 
-from wsaios.batches.plan.brace_warnings import system_warnings
+from wsaios.batches.plan.inputs.brace_warnings import system_warnings
 from wsaios.batches.rows.prompts import template_error
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.definitions.template import Template, value_of
@@ -16,8 +16,8 @@ from wsaios.definitions.workflow.template import expressions_in, prepared, split
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.message import option
-from wsaios.kernel.signature import Argument
-from wsaios.kernel.views import BLANK_PROMPT
+from wsaios.kernel.reports.views import BLANK_PROMPT
+from wsaios.kernel.tasks.signature import Argument
 from wsaios.tables.formats.extra_rows import BLANK, skip_option
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.source import InputTable

@@ -5,7 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
-from wsaios.cli.table_options import (
+from wsaios.cli.common.table_options import (
     DecimalOption,
     DelimiterOption,
     EncodingOption,

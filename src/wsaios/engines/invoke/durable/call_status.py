@@ -6,8 +6,8 @@ from functools import partial
 from typing import Any, NoReturn
 
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
-from wsaios.engines.invoke.owner import Owner
-from wsaios.kernel.durable import StepKind
+from wsaios.engines.invoke.leader import Owner
+from wsaios.kernel.functions.durable import StepKind
 from wsaios.kernel.ports.engine import Attempt
 
 

@@ -10,13 +10,13 @@ from wsaios.engines.invoke.durable.call_status import CallStatus
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.results import as_type
 from wsaios.engines.invoke.durable.step_errors import StepErrors
-from wsaios.kernel.batch_definition import STOPPED
-from wsaios.kernel.durable import MAX_COST_REACHED, StepError, StepRecord
+from wsaios.kernel.batches.batch_definition import STOPPED
 from wsaios.kernel.errors import TaskFailed
+from wsaios.kernel.functions.durable import MAX_COST_REACHED, StepError, StepRecord
 from wsaios.kernel.ids import encode
-from wsaios.kernel.live_text import TextPiece, answer_piece
-from wsaios.kernel.task import Failure
-from wsaios.kernel.views import RowResult
+from wsaios.kernel.reports.views import RowResult
+from wsaios.kernel.tasks.live_text import TextPiece, answer_piece
+from wsaios.kernel.tasks.task import Failure
 from wsaios.scheduler.requests import BatchResults
 
 _ROWS_PER_PAGE: Final = 1000

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 
 class EarlierSteps:

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple, TypeVar
 
-from wsaios.kernel.stop_report import EMPTY_REPORT, StopReport
+from wsaios.kernel.functions.stop_report import EMPTY_REPORT, StopReport
 
 E = TypeVar("E", bound=BaseException)
 ORIGIN: Final = "__wsaios_step__"

@@ -6,8 +6,8 @@ from contextlib import contextmanager, suppress
 
 from wsaios.engines.invoke.durable.connection import Connection
 from wsaios.engines.invoke.durable.loop_lock import LoopLock
-from wsaios.kernel.durable import StepRecord
 from wsaios.kernel.errors import NotPossible
+from wsaios.kernel.functions.durable import StepRecord
 from wsaios.scheduler.requests import StopAwaiting
 
 

@@ -12,8 +12,9 @@ from wsaios.engines.invoke.durable.errors import ORIGIN, Origin, from_step
 from wsaios.engines.invoke.durable.values import class_named, credentials_named_in, names_credential, packed, unpacked
 from wsaios.engines.invoke.failures import failure_of, message_of
 from wsaios.kernel.codec.json_text import JsonWriter
-from wsaios.kernel.durable import StepError
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.durable import StepError
+from wsaios.kernel.stored_modules import stored_module
 
 _WRITER: Final = JsonWriter(64_000)
 _MAX_DEPTH: Final = 5
@@ -84,7 +85,8 @@ def revived(error: StepError, task: int) -> Exception:
 
 
 def _stored(error: BaseException, depth: int = 0) -> _Stored:
-    classes = [(kind.__module__, kind.__qualname__) for kind in type(error).__mro__ if issubclass(kind, Exception)]
+    kinds = [kind for kind in type(error).__mro__ if issubclass(kind, Exception)]
+    classes = [(stored_module(kind.__module__), kind.__qualname__) for kind in kinds]
     was = _Stored(classes, [message_of(error)], {}, [], message=message_of(error))
     if isinstance(error, ExceptionGroup):
         was.members = [_stored(member, depth) for member in error.exceptions]

@@ -7,15 +7,15 @@ from typing import Any
 
 import msgspec
 
-from wsaios.engines.invoke.annotations import return_type
 from wsaios.engines.invoke.durable.unset_fields import now_set, unset_in, unset_in_hint, warn_of_set_fields
+from wsaios.engines.invoke.signatures.annotations import return_type
 from wsaios.kernel.codec.changes import changes_in
 from wsaios.kernel.codec.hints import decode_value_hints, encode_value_hints
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.restoring import restored
 from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type, members
-from wsaios.kernel.durable import StepError, StepRecord
-from wsaios.kernel.task import Failure
+from wsaios.kernel.functions.durable import StepError, StepRecord
+from wsaios.kernel.tasks.task import Failure
 
 
 def put_result(step: StepRecord, function: Callable[..., Any], value: object, writer: JsonWriter) -> None:

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.durable.order import let_others_react
 from wsaios.engines.invoke.durable.step_functions import StepCall
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 Outcome = StepRecord | BaseException
 _CHECK_S: Final = 0.1

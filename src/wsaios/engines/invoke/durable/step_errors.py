@@ -7,9 +7,9 @@ from wsaios.engines.invoke.durable.call_status import CallStatus
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.raised import RaisedErrors
 from wsaios.engines.invoke.durable.running import RunningSteps
-from wsaios.kernel.durable import StepKind, StepRecord
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.stop_report import StopReport
+from wsaios.kernel.functions.durable import StepKind, StepRecord
+from wsaios.kernel.functions.stop_report import StopReport
 
 
 class StepErrors:

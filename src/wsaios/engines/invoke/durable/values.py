@@ -19,6 +19,7 @@ import msgspec
 
 from wsaios.kernel.codec.library_values import is_pydantic_model, is_secret, scalar_type
 from wsaios.kernel.codec.records import fields_of
+from wsaios.kernel.stored_modules import current_module, stored_module
 
 _MAIN: Final = frozenset({"__main__", "__mp_main__"})
 _COLLECTIONS: Final = (list, tuple, set, frozenset)
@@ -51,7 +52,7 @@ def packed(value: Any, *, refuse_credentials: bool = False) -> Any:
         content = str(value)
     else:
         content = pack(value.value if isinstance(value, Enum) else _state(value))
-    return [kind.__module__, kind.__qualname__, content]
+    return [stored_module(kind.__module__), kind.__qualname__, content]
 
 
 def unpacked(data: Any) -> Any:
@@ -86,6 +87,7 @@ def credentials_named_in(text: str) -> set[str]:
 
 def class_named(module: str, name: str, base: type) -> Any:
     """Find a class by its names. One that is defined inside a function is found among the subclasses of `base`."""
+    module = current_module(module)
     with suppress(ImportError, AttributeError):
         target: Any = sys.modules["__main__"] if module in _MAIN else importlib.import_module(module)
         for part in name.split("."):

@@ -20,15 +20,15 @@ from typing import Any, Final, NoReturn
 import msgspec
 
 from wsaios.config.secrets import add_environment
-from wsaios.engines.invoke.annotations import conversion_of
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.batch_call import BatchCall
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.ending import call_supervised
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.leader import IN_WORKER, OWNER
 from wsaios.engines.invoke.outcomes import call_returned, failed, raised, stopped
-from wsaios.engines.invoke.owner import IN_WORKER, OWNER
+from wsaios.engines.invoke.signatures.annotations import conversion_of
 from wsaios.engines.invoke.unawaited import call_plain
 from wsaios.engines.local.django_connections import close_old_connections, release_connections
 from wsaios.engines.local.forks import ForkGuard
@@ -64,7 +64,7 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Ended, Verdict, Work
 from wsaios.kernel.ports.trace_context import enter_attempts
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 from wsaios.system import signals
 
 _READ: Final = 1 << 18

@@ -1,7 +1,7 @@
 """Decide from the measured load when a process pool grows and shrinks. Times are monotonic seconds."""
 
 from wsaios.engines.local.tracker import Warn
-from wsaios.kernel.task import LaneSpec, Processes
+from wsaios.kernel.tasks.task import LaneSpec, Processes
 from wsaios.system.cpus import usable_cpu_count, usable_cpus
 
 

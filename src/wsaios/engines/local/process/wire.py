@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.engines.invoke.owner import Answer
+from wsaios.engines.invoke.leader import Answer
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.engine import Attempt, Cause, ProgressReport
-from wsaios.kernel.task import Failure
+from wsaios.kernel.tasks.task import Failure
 
 _HEAD: Final = struct.Struct("<I")
 TURN: Final = struct.Struct("<Q")

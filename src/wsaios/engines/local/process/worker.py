@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.owner import Answer
+from wsaios.engines.invoke.leader import Answer
 from wsaios.engines.local.process.loggers import levels, log_handlers
 from wsaios.engines.local.process.monitor import WorkerProcess
 from wsaios.engines.local.process.requests import ForwardedRequests
@@ -35,7 +35,7 @@ from wsaios.engines.local.process.wire import (
     framed,
     read_reply,
 )
-from wsaios.kernel.task import LaneSpec
+from wsaios.kernel.tasks.task import LaneSpec
 
 _READ: Final = 1 << 18
 _EXIT_POLL_S: Final = 0.5

@@ -6,8 +6,8 @@ from typing import Any, Final
 from wsaios.inference.formats.deltas import NewParts, has_content
 from wsaios.inference.formats.responses_api.signed_thinking import encrypted_content
 from wsaios.inference.formats.responses_api.tools import Tool, text_of
+from wsaios.kernel.models.thinking import ThinkingSplitter
 from wsaios.kernel.ports.model import UnusableAnswer
-from wsaios.kernel.thinking import ThinkingSplitter
 
 Item = dict[str, Any]
 Emit = Callable[[str, dict[str, Any]], None]

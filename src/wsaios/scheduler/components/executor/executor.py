@@ -7,13 +7,24 @@ shard's first ready tasks are in a window. Each lane has a queue of windows, ord
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from wsaios.kernel.limit import TASKS, Amounts, Limit
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Facts, Fcfs, Multifactor, Ordering, Plain, Priority
 from wsaios.kernel.ports.workers import Sharing
-from wsaios.kernel.retry import SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Effective, Flag, HandlerSpec, LaneSpec, Options, Shard, Task, effective, lane_of
+from wsaios.kernel.tasks.limit import TASKS, Amounts, Limit
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.retry import SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import (
+    Body,
+    Effective,
+    Flag,
+    HandlerSpec,
+    LaneSpec,
+    Options,
+    Shard,
+    Task,
+    effective,
+    lane_of,
+)
 from wsaios.scheduler.components.executor.forecast import Forecast
 from wsaios.scheduler.components.executor.limits.arbiter import LimitArbiter
 from wsaios.scheduler.components.executor.limits.backfill import first_end_us

@@ -4,9 +4,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from itertools import chain, repeat, takewhile
 
-from wsaios.kernel.limit import MANY, REQUESTS
 from wsaios.kernel.ports.ledger import LAST, Rows
-from wsaios.kernel.task import Effective, Shard
+from wsaios.kernel.tasks.limit import MANY, REQUESTS
+from wsaios.kernel.tasks.task import Effective, Shard
 from wsaios.scheduler.components.executor.limits.limiter import cost_of
 from wsaios.scheduler.components.executor.ordering.fair_share import Place
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow

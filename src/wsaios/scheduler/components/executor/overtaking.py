@@ -8,9 +8,9 @@ gives the next slot to the request. So tasks that have waited long get at most e
 
 from typing import NamedTuple
 
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Fcfs
-from wsaios.kernel.task import Flag, Task
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Flag, Task
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 

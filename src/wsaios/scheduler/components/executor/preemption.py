@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
-from wsaios.kernel.task import Effective, Task
+from wsaios.kernel.tasks.task import Effective, Task
 from wsaios.scheduler.components.executor.limits.arbiter import IsEligible, LimitArbiter
 from wsaios.scheduler.components.executor.limits.limiter import fits_after
 from wsaios.scheduler.components.executor.ordering.heads import Head

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.workers import Sharing
-from wsaios.kernel.task import MODEL, HandlerSpec, LaneKind, Shard, keyed, lane_of
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec, LaneKind, Shard, keyed, lane_of
 from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 from wsaios.scheduler.components.executor.ordering.timings import Timings
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow

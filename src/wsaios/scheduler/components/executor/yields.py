@@ -7,7 +7,7 @@ there once it has run for its *time quantum*. It then drops one *level*, which g
 from collections.abc import Callable
 
 from wsaios.kernel.policy import Facts, Mlfq, Ordering
-from wsaios.kernel.task import Shard, Task
+from wsaios.kernel.tasks.task import Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.ready_index import ReadyIndex
 from wsaios.scheduler.components.executor.values import SUSPENDED, Ref, SlotClaim, Span, SuspendedCall, YieldState

@@ -11,9 +11,9 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, VARIABLES, GoalOptions
 from wsaios.kernel.goals.space import strategy_of
-from wsaios.kernel.retry import LONGEST_WAIT_S
-from wsaios.kernel.task import NAME_LENGTH, PRIORITY_INPUT_MAX
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.tasks.retry import LONGEST_WAIT_S
+from wsaios.kernel.tasks.task import NAME_LENGTH, PRIORITY_INPUT_MAX
 
 MAX_STRATEGIES: Final = 1000
 _STRATEGY_KEYS: Final = ("actions", "workflow", "params")

@@ -9,7 +9,7 @@ from wsaios.kernel.codec.json_value import bounded, checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import Expression, RuleExpressions
 from wsaios.kernel.ports.rules import Narrowing, OnError, RuleEvent
-from wsaios.kernel.task import NAME_LENGTH
+from wsaios.kernel.tasks.task import NAME_LENGTH
 
 BUILT_IN: Final = "builtin:"
 """The prefix of the names of the built-in rules."""

@@ -5,7 +5,7 @@ from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.codec.json_value import JsonValue, checked, same
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.state_value import parts_of
+from wsaios.kernel.goals.state_value import parts_of
 from wsaios.scheduler.components.state.tree import ABSENT, Absent
 
 Callback = Callable[[str, Any, Any], object]

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from wsaios.kernel.accounts import Lineage, kind_of, lineage_in
-from wsaios.kernel.batch_definition import handlers_of
+from wsaios.kernel.batches.batch_definition import handlers_of
+from wsaios.kernel.costs.accounts import Lineage, kind_of, lineage_in
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.task import MODEL, Batch, BatchState, Task
+from wsaios.kernel.tasks.task import MODEL, Batch, BatchState, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_over
 from wsaios.scheduler.core.tasks.control import TaskControl

@@ -10,14 +10,14 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.accounts import NO_LINEAGE, Lineage, put_lineage
-from wsaios.kernel.durable import LATE, STEPS, decode_late, decode_step, parent_of, prefix_of
+from wsaios.kernel.costs.accounts import NO_LINEAGE, Lineage, put_lineage
+from wsaios.kernel.costs.usage import BILLION, BY_BATCH, NOTHING, Spend, Subtotal
+from wsaios.kernel.functions.durable import LATE, STEPS, decode_late, decode_step, parent_of, prefix_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import ById, QueryResult, RecordsByKey
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import Batch, Outcome, Task
-from wsaios.kernel.usage import BILLION, BY_BATCH, NOTHING, Spend, Subtotal
-from wsaios.scheduler.core.dispatch.account_book import Book, records_of, total_of
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Batch, Outcome, Task
+from wsaios.scheduler.core.dispatch.spending.account_book import Book, records_of, total_of
 from wsaios.scheduler.core.goals.plans import actions_in
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -11,14 +11,14 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import Stop
-from wsaios.kernel.cascade import Cascade, CascadeRow, cascade_of
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
-from wsaios.kernel.parked import Parked
+from wsaios.kernel.batches.batch_definition import Stop
+from wsaios.kernel.batches.reuse import FoundRow
+from wsaios.kernel.models.cascade import Cascade, CascadeRow, cascade_of
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.reuse import FoundRow
-from wsaios.kernel.task import MODEL, Batch, Failure, Shard, Task, kind_of
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import MODEL, Batch, Failure, Shard, Task, kind_of
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.procedure import Condition, Procedure, ProcedureSteps
 from wsaios.scheduler.core.cascade.rows import CascadeRows

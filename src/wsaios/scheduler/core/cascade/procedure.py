@@ -21,14 +21,14 @@ from typing import Final, NamedTuple
 import msgspec
 
 from wsaios.definitions.provider_batch_options import why_no_batch_api
-from wsaios.kernel.batch_definition import Stop, definition_of
-from wsaios.kernel.cascade import Cascade, CascadeRow, Phase, Place, TrainingRole
-from wsaios.kernel.classifier import Fit, Prediction
+from wsaios.kernel.batches.batch_definition import Stop, definition_of
+from wsaios.kernel.batches.classifier import Fit, Prediction
 from wsaios.kernel.ids import IdRange, walk
+from wsaios.kernel.models.cascade import Cascade, CascadeRow, Phase, Place, TrainingRole
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.stage import queues
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Failure, Outcome, Task
+from wsaios.kernel.tasks.stage import queues
+from wsaios.kernel.tasks.task import Batch, Failure, Outcome, Task
 from wsaios.scheduler.core.cascade.answers import label_in
 from wsaios.scheduler.core.cascade.recall import recall_targets
 from wsaios.scheduler.core.cascade.rows import CascadeRows

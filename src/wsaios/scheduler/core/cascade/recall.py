@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from math import ceil, sqrt
 from typing import Final, NamedTuple
 
-from wsaios.kernel.betting import log_goal
+from wsaios.kernel.statistics.betting import log_goal
 from wsaios.scheduler.core.cascade.sampling import Bound
 
 _TYPICAL_RISK: Final = 0.6

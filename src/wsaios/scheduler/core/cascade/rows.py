@@ -10,14 +10,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.definitions.cascade_options import why_no_classifier
-from wsaios.kernel.batch_definition import definition_of
-from wsaios.kernel.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.batches.batch_definition import definition_of
+from wsaios.kernel.batches.prompt_counts import was_cut
+from wsaios.kernel.costs.usage import NOTHING
+from wsaios.kernel.models.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.model import UnusableAnswer
-from wsaios.kernel.prompt_counts import was_cut
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, Failure, Flag, NewTask, Shard, Task, kind_of
-from wsaios.kernel.usage import NOTHING
+from wsaios.kernel.tasks.task import MODEL, Batch, Failure, Flag, NewTask, Shard, Task, kind_of
 from wsaios.scheduler.core.cascade.answers import (
     Scored,
     answers_agree,

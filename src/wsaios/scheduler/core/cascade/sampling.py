@@ -18,7 +18,7 @@ from itertools import islice, product
 from math import ceil, floor, inf, log, sqrt
 from typing import Final, NamedTuple
 
-from wsaios.kernel.betting import MAX_RISK, log_gain, log_goal
+from wsaios.kernel.statistics.betting import MAX_RISK, log_gain, log_goal
 
 _CANDIDATES: Final = 20
 _MIN_DRAWS: Final = 30
@@ -153,7 +153,7 @@ def _new_draws_allowed(candidate: int, kept: int, rows: int, *, has_recalls: boo
 class _Test:
     """A sequential test of the hypothesis that the total loss of `rows` rows exceeds a bound.
 
-    It bets on each drawn row's value, which is 1 minus its loss; see `wsaios.kernel.betting`. `passed` is set when the
+    It bets on each drawn row's value, which is 1 minus its loss; see `betting`. `passed` is set when the
     hypothesis is rejected.
     """
 

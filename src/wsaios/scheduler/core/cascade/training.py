@@ -15,7 +15,7 @@ from heapq import nsmallest
 from math import log, log2
 from typing import Final, NamedTuple
 
-from wsaios.kernel.classifier import Prediction
+from wsaios.kernel.batches.classifier import Prediction
 from wsaios.scheduler.core.cascade.recall import Recall
 from wsaios.scheduler.core.cascade.sampling import pays_off, sample_key
 

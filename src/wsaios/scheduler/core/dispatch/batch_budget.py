@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from wsaios.kernel.task import Effective, Task
+from wsaios.kernel.tasks.task import Effective, Task
 from wsaios.scheduler.components.executor.executor import Executor
 
 

@@ -5,9 +5,9 @@ That happens if the handler was not registered then, is a later stage of the tas
 
 from wsaios.definitions.batch_definitions import NO_ORDER_KEY_IN_BATCH
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.order_keys import WAITING_FOR_TURN, Turn
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, HandlerSpec, effective_order_key
+from wsaios.kernel.tasks.order_keys import WAITING_FOR_TURN, Turn
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, effective_order_key
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable
 

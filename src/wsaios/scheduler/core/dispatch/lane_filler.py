@@ -2,16 +2,16 @@
 
 from typing import Final
 
-from wsaios.kernel.limit import MANY
-from wsaios.kernel.task import Flag, Shard, Task, effective_order_key
+from wsaios.kernel.tasks.limit import MANY
+from wsaios.kernel.tasks.task import Flag, Shard, Task, effective_order_key
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
 from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
 from wsaios.scheduler.core.dispatch.default_order_keys import apply_default_order_key
 from wsaios.scheduler.core.dispatch.filters import FilterResult
+from wsaios.scheduler.core.dispatch.outages.probes import Probes
 from wsaios.scheduler.core.dispatch.parking import Parking
 from wsaios.scheduler.core.dispatch.pauses import Pauses
-from wsaios.scheduler.core.dispatch.probes import Probes
 from wsaios.scheduler.core.dispatch.starter import Starter
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -6,14 +6,14 @@ An adaptive limit lowers the number of concurrent calls when a service refuses s
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from wsaios.kernel.limit import NO_FREE_SLOT, REFUSALS
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Event, Reported
-from wsaios.kernel.retry import wait_us
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.limit import NO_FREE_SLOT, REFUSALS
+from wsaios.kernel.tasks.retry import wait_us
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref
-from wsaios.scheduler.core.dispatch.provider_failures import ProviderFailures
+from wsaios.scheduler.core.dispatch.outages.provider_failures import ProviderFailures
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _ASKED_TO_WAIT: Final = frozenset({Verdict.RETRY_AFTER, Verdict.REFUSED})

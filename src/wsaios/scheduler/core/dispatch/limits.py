@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.limit import Limit
 from wsaios.kernel.ports.events import SetLimits
+from wsaios.kernel.tasks.limit import Limit
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 LIMITS: Final = "limit"

@@ -8,11 +8,11 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.batch_definition import definition_of, handlers_of
-from wsaios.kernel.cascade import cascade_of
-from wsaios.kernel.limit import REQUESTS, TASKS
-from wsaios.kernel.task import MODEL, Batch, Shard
-from wsaios.kernel.usage import TOKENS
+from wsaios.kernel.batches.batch_definition import definition_of, handlers_of
+from wsaios.kernel.costs.usage import TOKENS
+from wsaios.kernel.models.cascade import cascade_of
+from wsaios.kernel.tasks.limit import REQUESTS, TASKS
+from wsaios.kernel.tasks.task import MODEL, Batch, Shard
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 MARGIN: Final = 1.5

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import LiveAfter, QueryResult
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Task, lane_of
+from wsaios.kernel.tasks.task import Flag, Task, lane_of
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _FACTS: Final = "oversized"

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from wsaios.kernel.limit import MANY, NEVER
-from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import Flag, Shard, Task
+from wsaios.kernel.tasks.limit import MANY, NEVER
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.dispatch.filters import FilterResult, Filters

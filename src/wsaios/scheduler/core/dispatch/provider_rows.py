@@ -12,20 +12,20 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.provider_batch_options import why_no_batch_api
-from wsaios.kernel.batch_definition import BatchDefinition, Stop, definition_of
-from wsaios.kernel.cascade import cascade_of
+from wsaios.kernel.batches.batch_definition import BatchDefinition, Stop, definition_of
+from wsaios.kernel.costs.usage import Spend
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import MANY
-from wsaios.kernel.parked import Parked
+from wsaios.kernel.models.cascade import cascade_of
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.job_actions import WantRows
-from wsaios.kernel.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, Job, Ref
+from wsaios.kernel.providers.provider_batch import AT_PROVIDER, JOBS, PROVIDER_LANE, Job, Ref
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Flag, Shard, Task
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.tasks.limit import MANY
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Batch, Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, probe_rows, store_pace, switch_us
-from wsaios.scheduler.core.dispatch.provider_failures import ProviderFailures
+from wsaios.scheduler.core.dispatch.outages.provider_failures import ProviderFailures
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Final
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.retry import SUSPECT_DEATHS
-from wsaios.kernel.task import Flag, Shard, Task, keyed, lane_of
+from wsaios.kernel.tasks.retry import SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import Flag, Shard, Task, keyed, lane_of
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import SUSPENDED, Ref
 from wsaios.scheduler.core.dispatch.oversized import OversizedTasks

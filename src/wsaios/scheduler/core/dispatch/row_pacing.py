@@ -8,13 +8,13 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import MANY
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.events import ExpectModelCalls
 from wsaios.kernel.ports.ledger import ById
-from wsaios.kernel.stage import queue_of
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import MODEL, Batch, Flag, Task
+from wsaios.kernel.tasks.limit import MANY
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.stage import queue_of
+from wsaios.kernel.tasks.task import MODEL, Batch, Flag, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.kernel.parked import Parked
+from wsaios.kernel.tasks.parked import Parked
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import shard_key
 

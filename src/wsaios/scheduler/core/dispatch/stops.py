@@ -2,12 +2,12 @@
 
 import msgspec
 
-from wsaios.kernel.batch_definition import STOPPED, Stop, definition_of, pauses, stop_of
+from wsaios.kernel.batches.batch_definition import STOPPED, Stop, definition_of, pauses, stop_of
 from wsaios.kernel.ids import encode
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Failure
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Batch, Failure
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
 from wsaios.scheduler.core.state.working_set import is_over

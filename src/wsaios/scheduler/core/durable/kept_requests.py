@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.durable import prefix_of
+from wsaios.kernel.costs.accounts import kind_of
+from wsaios.kernel.functions.durable import prefix_of
+from wsaios.kernel.functions.transcript import REQUESTED, REQUESTS, CutRequest, piece_key, request_key
 from wsaios.kernel.ids import decode
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import Flag, Task
-from wsaios.kernel.transcript import REQUESTED, REQUESTS, CutRequest, piece_key, request_key
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Flag, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MAX_TASKS: Final = 1000

@@ -6,9 +6,9 @@ lists in `kept_for`, unless one of those needs the same key.
 
 from collections.abc import Sequence
 
-from wsaios.kernel.durable import ModelWait
+from wsaios.kernel.functions.durable import ModelWait
 from wsaios.kernel.ports.durable_events import Park, Suspend
-from wsaios.kernel.task import MODEL, HandlerSpec, Task
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.durable import MAX_SIGNALS, SIGNALS, end_of, prefix_of
+from wsaios.kernel.functions.durable import MAX_SIGNALS, SIGNALS, end_of, prefix_of
 from wsaios.kernel.ports.ledger import RecordsBetween
 
 _END_OF_NAME: Final = "\x1f"

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.components import States
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 MISSING: Final = object()
 """Stands for an argument or a previous result that has no value. None is a valid value."""

@@ -2,10 +2,10 @@
 
 import msgspec
 
+from wsaios.kernel.costs.usage import BILLION, Cap, Spend
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import Progress
 from wsaios.kernel.ports.components import PROGRESS, Goals
-from wsaios.kernel.usage import BILLION, Cap, Spend
 from wsaios.scheduler.core.goals.plans import Plans
 from wsaios.scheduler.core.state.task_table import TaskTable
 

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.goals.goal import Best
 from wsaios.kernel.goals.space import Choices, Dimension, Strategy, strategy_of
 from wsaios.kernel.ports.rules import Narrowing, Verdict
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 from wsaios.scheduler.core.goals.arguments import Binder, takes
 from wsaios.scheduler.core.triggers.plans import PlanCache
 

@@ -8,7 +8,8 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from wsaios.definitions.triggers.targets import check_run
-from wsaios.kernel.accounts import NO_LINEAGE, Lineage
+from wsaios.kernel.costs.accounts import NO_LINEAGE, Lineage
+from wsaios.kernel.costs.usage import Spend
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.feedback import CYCLE_IDS, CycleRef
@@ -16,11 +17,10 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.components import States
 from wsaios.kernel.ports.events import Act, Closed, Scope, Submit
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.run import NewRun, Run, RunState
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask, Outcome
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import NewTask, Outcome
+from wsaios.kernel.workflows.run import NewRun, Run, RunState
 from wsaios.scheduler.core.goals.arguments import MISSING, Binder, takes
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission

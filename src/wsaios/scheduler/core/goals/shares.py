@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Final
 
 from wsaios.kernel.goals.goal import Goal
-from wsaios.kernel.task import clamp_priority
+from wsaios.kernel.tasks.task import clamp_priority
 
 _MIN_CHARGE_S: Final = 0.001
 

@@ -5,11 +5,11 @@ A blob is a large value, such as an attachment, that is stored apart from the ta
 
 from collections.abc import Mapping
 
-from wsaios.kernel import blobs
-from wsaios.kernel.chunks import tenant_key
 from wsaios.kernel.ports.ledger import Commit
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import MAX_PAYLOAD_BYTES, MODEL, Shard
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES, MODEL, Shard
 
 
 def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:

@@ -10,12 +10,12 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.accounts import kind_of, lineage_in
-from wsaios.kernel.cli_work import COMMANDS, CommandWork, work_command
+from wsaios.kernel.batches.reuse import model_and_server
+from wsaios.kernel.costs.accounts import kind_of, lineage_in
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import RestrictToWork
-from wsaios.kernel.reuse import model_and_server
-from wsaios.kernel.task import MODEL, Shard
+from wsaios.kernel.storage.cli_work import COMMANDS, CommandWork, work_command
+from wsaios.kernel.tasks.task import MODEL, Shard
 from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet, is_over
 

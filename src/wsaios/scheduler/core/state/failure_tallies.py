@@ -6,10 +6,10 @@ from typing import Any
 
 import msgspec
 
-from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.failed_tasks import FAILED_TASKS, FailureTally, component_of
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Outcome, Shard
+from wsaios.kernel.tasks.failed_tasks import FAILED_TASKS, FailureTally, component_of
+from wsaios.kernel.tasks.task import Flag, Outcome, Shard
 
 _Key = tuple[str, str]
 """A fact's component and key."""

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from wsaios.kernel.online_failures import QUOTA_FULL
-from wsaios.kernel.task import MODEL, Failure, Shard, lane_of
+from wsaios.kernel.providers.online_failures import QUOTA_FULL
+from wsaios.kernel.tasks.task import MODEL, Failure, Shard, lane_of
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 _REMEDY: Final = (

@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.accounts import Lineage
+from wsaios.kernel.costs.accounts import Lineage
 from wsaios.kernel.ids import encode
-from wsaios.kernel.order_keys import KEPT_TURNS, QUEUES, queue_in, queue_name
-from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Flag, Task
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.order_keys import KEPT_TURNS, QUEUES, queue_in, queue_name
+from wsaios.kernel.tasks.task import Body, Flag, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet

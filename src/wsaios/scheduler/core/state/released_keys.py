@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Shard, Task
+from wsaios.kernel.tasks.task import MODEL, Shard, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet

@@ -1,7 +1,7 @@
 """Row counts of the queues between a batch's handlers, stored in the batch record by the commits that move rows."""
 
-from wsaios.kernel.stage import Queue, queue_after, queue_of, queues
-from wsaios.kernel.task import Shard
+from wsaios.kernel.tasks.stage import Queue, queue_after, queue_of, queues
+from wsaios.kernel.tasks.task import Shard
 from wsaios.scheduler.core.state.table_listener import TableListener
 from wsaios.scheduler.core.state.working_set import WorkingSet
 

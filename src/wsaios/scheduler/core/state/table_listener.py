@@ -8,7 +8,7 @@ from typing import Protocol
 
 from wsaios.kernel.ports.engine import Ended
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, NewTask, Task
+from wsaios.kernel.tasks.task import Failure, NewTask, Task
 
 Key = str | tuple[int, str]
 """A concurrency key, or a stage queue identified by its batch and the handler that it feeds."""

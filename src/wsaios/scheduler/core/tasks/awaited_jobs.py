@@ -9,13 +9,13 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
+from wsaios.kernel.batches.reuse import AWAITS_PROVIDER, pays_again_note, waits_for_jobs
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.provider_batch import Job
-from wsaios.kernel.reuse import AWAITS_PROVIDER, pays_again_note, waits_for_jobs
+from wsaios.kernel.providers.provider_batch import Job
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Flag, Task
+from wsaios.kernel.tasks.task import Batch, Flag, Task
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.state.task_table import TaskTable
 

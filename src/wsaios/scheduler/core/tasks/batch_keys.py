@@ -6,7 +6,7 @@ from typing import Final
 
 from wsaios.kernel.ports.events import FindKeyedBatch, SealBatch, SealKeyedBatch
 from wsaios.kernel.ports.ledger import BatchById, IdempotencyOf, IdempotencyRow, QueryResult
-from wsaios.kernel.task import Batch
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Pair
 from wsaios.scheduler.core.tasks.batches import Batches

@@ -3,7 +3,7 @@
 from wsaios.definitions.callbacks import call_back
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed, Submit
-from wsaios.kernel.task import CALLBACK_HANDLER
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission
 

@@ -2,8 +2,8 @@
 
 from typing import Protocol
 
-from wsaios.kernel.reuse import FoundRow
-from wsaios.kernel.task import Batch, Task
+from wsaios.kernel.batches.reuse import FoundRow
+from wsaios.kernel.tasks.task import Batch, Task
 
 
 class CascadeHooks(Protocol):

@@ -17,14 +17,14 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.cascade import is_held
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
-from wsaios.kernel.parked import Parked
+from wsaios.kernel.models.cascade import is_held
 from wsaios.kernel.ports.events import Act, Scope, Token
 from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, QueryResult
 from wsaios.kernel.states import ENDED, State
-from wsaios.kernel.task import Batch, BatchState, Flag, Outcome, Task, lane_of
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Batch, BatchState, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, is_finished

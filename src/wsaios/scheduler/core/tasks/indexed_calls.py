@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import Final
 
-from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.batches.reuse import Calls
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.reuse import Calls
-from wsaios.kernel.task import Batch, Shard, Task
+from wsaios.kernel.tasks.task import Batch, Shard, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _OWN_LOOK_UPS: Final = ("reuse", "provider_batch", "cheap_model")

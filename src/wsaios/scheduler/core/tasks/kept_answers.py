@@ -6,13 +6,13 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.answer_index import Origin
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.costs.usage import DAY_US, NOTHING, Spend
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
-from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Task
-from wsaios.kernel.usage import DAY_US, NOTHING, Spend
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Flag, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.reports import Reports
 

@@ -13,8 +13,8 @@ import msgspec
 
 from wsaios.kernel.ports.engine import Ended, Report, Verdict
 from wsaios.kernel.ports.job_actions import RowSize
-from wsaios.kernel.provider_batch import Job
-from wsaios.kernel.task import Batch
+from wsaios.kernel.providers.provider_batch import Job
+from wsaios.kernel.tasks.task import Batch
 
 _IMAGE_TOKENS: Final = 50_000
 """About the most that a model counts for an image: gpt-4o-mini, for one of the largest size."""

@@ -7,10 +7,11 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.provider_batch_options import NEEDS_ANSWER_LIMIT
-from wsaios.kernel import provider_batch as pb
-from wsaios.kernel.accounts import lineage_in
-from wsaios.kernel.answer_index import IndexEntry
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.answer_index import IndexEntry
+from wsaios.kernel.batches.batch_definition import Stop
+from wsaios.kernel.costs.accounts import lineage_in
+from wsaios.kernel.costs.prices import BATCH_TIER
+from wsaios.kernel.costs.usage import NOTHING, Cap, Charge, Spend
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Report, Returned, Verdict
 from wsaios.kernel.ports.events import ActOnJob
@@ -26,10 +27,9 @@ from wsaios.kernel.ports.job_actions import (
     WantRows,
 )
 from wsaios.kernel.ports.ledger import RecoveryState
-from wsaios.kernel.prices import BATCH_TIER
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import Shard
-from wsaios.kernel.usage import NOTHING, Cap, Charge, Spend
+from wsaios.kernel.providers import provider_batch as pb
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Shard
 from wsaios.scheduler.core.dispatch.cycle import DispatchCycle
 from wsaios.scheduler.core.dispatch.online_pace import pace_of, store_pace
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider

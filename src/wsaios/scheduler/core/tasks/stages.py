@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.stage import Queue, queue_of
+from wsaios.kernel.functions.transcript import REQUESTS, answer_key
+from wsaios.kernel.reports.views import amount
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, NewTask, Shard, Task
-from wsaios.kernel.transcript import REQUESTS, answer_key
-from wsaios.kernel.views import amount
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.stage import Queue, queue_of
+from wsaios.kernel.tasks.task import Failure, NewTask, Shard, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 OVERFLOW: Final = "QueueOverflow"

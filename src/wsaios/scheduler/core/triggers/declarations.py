@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable
 
 from wsaios.definitions.triggers.targets import reads_name
-from wsaios.kernel.trigger import TriggerSpec
+from wsaios.kernel.workflows.trigger import TriggerSpec
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 from wsaios.scheduler.core.triggers.views import state_of

@@ -11,8 +11,8 @@ from wsaios.kernel.errors import InvalidInput, NotPossible, QuotaExceeded
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Emit, Token
 from wsaios.kernel.ports.ledger import IdempotencyOf, IdempotencyRow, QueryResult
-from wsaios.kernel.task import DEFAULT_TENANT
-from wsaios.kernel.trigger import EmittedEvent, Occurrence
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
+from wsaios.kernel.workflows.trigger import EmittedEvent, Occurrence
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import CLIENT_WINDOW_US
 from wsaios.scheduler.core.triggers.firing import Firing

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Scope
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.trigger import EmittedEvent, Occurrence, PendingFiring, StartWorkflow, scheduled_key
+from wsaios.kernel.workflows.trigger import EmittedEvent, Occurrence, PendingFiring, StartWorkflow, scheduled_key
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_finished
 from wsaios.scheduler.core.tasks.control import TaskControl

@@ -7,8 +7,8 @@ from typing import Final
 
 from wsaios.definitions.triggers.cron import Cron
 from wsaios.definitions.triggers.periods import MAX_BACKFILL_TIMES, time_text
-from wsaios.kernel.trigger import HISTORY_LENGTH, Gap, TimeRecord
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
+from wsaios.kernel.workflows.trigger import HISTORY_LENGTH, Gap, TimeRecord
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.triggers.history import History
 from wsaios.scheduler.core.triggers.outages import MAX_OUTAGES

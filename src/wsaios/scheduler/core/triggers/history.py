@@ -6,13 +6,13 @@ from operator import attrgetter
 from typing import NamedTuple, cast
 
 from wsaios.definitions.triggers.cron import Cron
-from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.ids import Prefix, decode
 from wsaios.kernel.ports.events import Closed
-from wsaios.kernel.run import Run, RunState
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch
-from wsaios.kernel.trigger import DROPPED, HISTORY_LENGTH, Occurrence, TimeRecord, TriggerState, scheduled_key
+from wsaios.kernel.tasks.task import Batch
+from wsaios.kernel.workflows.run import Run, RunState
+from wsaios.kernel.workflows.trigger import DROPPED, HISTORY_LENGTH, Occurrence, TimeRecord, TriggerState, scheduled_key
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_finished
 from wsaios.scheduler.core.triggers.outages import keep_until_success, note_backfill

@@ -17,10 +17,10 @@ from wsaios.kernel.errors import (
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Submit
 from wsaios.kernel.ports.ledger import Payload
-from wsaios.kernel.run import NewRun
 from wsaios.kernel.states import State
-from wsaios.kernel.task import DEFAULT_TENANT, Failure, NewTask
-from wsaios.kernel.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, Failure, NewTask
+from wsaios.kernel.workflows.run import NewRun
+from wsaios.kernel.workflows.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission, begin_history, build_task
 from wsaios.scheduler.core.tasks.batches import Batches

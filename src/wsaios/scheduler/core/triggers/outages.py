@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from wsaios.definitions.triggers.cron import Cron
-from wsaios.kernel.trigger import DROPPED, Gap, TimeRecord, TriggerState
+from wsaios.kernel.workflows.trigger import DROPPED, Gap, TimeRecord, TriggerState
 
 MAX_OUTAGES: Final = 100
 _MAX_BACKFILLS: Final = 100

@@ -9,7 +9,7 @@ from wsaios.definitions.workflow.plan import plan_of
 from wsaios.kernel.clock import Rng
 from wsaios.kernel.errors import UnknownWorkflow
 from wsaios.kernel.ports.ledger import DefinitionOf, QueryResult
-from wsaios.kernel.trigger import StartWorkflow, TriggerSpec
+from wsaios.kernel.workflows.trigger import StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.catalog import Catalog
 from wsaios.scheduler.core.workflows.live_run import CompiledWorkflow

@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 from wsaios.definitions.triggers.due import due
 from wsaios.definitions.triggers.validate import compile_trigger
 from wsaios.kernel.errors import MissingExtra, UnknownWorkflow, WsaiosError
-from wsaios.kernel.trigger import DROPPED, HISTORY_LENGTH, LATE_US, Gap, OnCron, StartWorkflow, TriggerParsers
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
+from wsaios.kernel.workflows.trigger import DROPPED, HISTORY_LENGTH, LATE_US, Gap, OnCron, StartWorkflow, TriggerParsers
 from wsaios.scheduler.core.triggers.outages import merged
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger
 

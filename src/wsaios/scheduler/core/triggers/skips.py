@@ -3,12 +3,12 @@
 from functools import partial
 from typing import Final
 
-from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.ledger import ById, QueryResult
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Task
-from wsaios.kernel.trigger import Occurrence, OnCron, SkipCause, Skipping, TriggerState
+from wsaios.kernel.tasks.task import Task
+from wsaios.kernel.workflows.trigger import Occurrence, OnCron, SkipCause, Skipping, TriggerState
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 from wsaios.scheduler.core.workflows.runs import Runs

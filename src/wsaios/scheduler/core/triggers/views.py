@@ -1,7 +1,7 @@
 """What users see of a trigger: its status and its history."""
 
-from wsaios.kernel.trigger import HISTORY_LENGTH, OnTime, ScheduledTime, TimeRecord, TriggerState, TriggerView
-from wsaios.kernel.views import moment, moment_or_none
+from wsaios.kernel.reports.views import moment, moment_or_none
+from wsaios.kernel.workflows.trigger import HISTORY_LENGTH, OnTime, ScheduledTime, TimeRecord, TriggerState, TriggerView
 from wsaios.scheduler.core.triggers.history import is_scheduled
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger
 

@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownWorkflow
 from wsaios.kernel.ports.events import Publish, Route
-from wsaios.kernel.run import Published, PublishedVersion
+from wsaios.kernel.workflows.run import Published, PublishedVersion
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 WORKFLOW: Final = "workflow"

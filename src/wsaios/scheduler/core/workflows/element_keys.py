@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.workflow.element_reads import origin_step
-from wsaios.kernel.run import EARLIER_CHILDREN, StepRow, StepState
+from wsaios.kernel.workflows.run import EARLIER_CHILDREN, StepRow, StepState
 from wsaios.scheduler.core.workflows.live_run import LiveRun, child_key
 
 

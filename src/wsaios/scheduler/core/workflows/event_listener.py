@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from wsaios.kernel.trigger import EmittedEvent
+from wsaios.kernel.workflows.trigger import EmittedEvent
 from wsaios.scheduler.core.workflows.event_waits import EventWaits, StepRef
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from wsaios.kernel.run import StepState
-from wsaios.kernel.task import Body, Shard
+from wsaios.kernel.tasks.task import Body, Shard
+from wsaios.kernel.workflows.run import StepState
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.event_matching import STEP_BUDGET
 from wsaios.scheduler.core.workflows.run_quotas import ReadyStep

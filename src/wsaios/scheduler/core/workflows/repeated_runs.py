@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.run import NewRun, Run
+from wsaios.kernel.workflows.run import NewRun, Run
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MAX_NAMED: Final = 10

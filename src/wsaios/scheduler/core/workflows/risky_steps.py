@@ -4,7 +4,7 @@ from functools import partial
 from typing import Final
 
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Task
+from wsaios.kernel.tasks.task import Task
 from wsaios.scheduler.core.tasks.control import TaskControl
 from wsaios.scheduler.core.workflows.live_run import LiveRun
 from wsaios.scheduler.core.workflows.steps import Steps

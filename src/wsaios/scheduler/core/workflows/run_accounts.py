@@ -5,7 +5,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from wsaios.kernel.accounts import (
+from wsaios.kernel.batches.batch_definition import stop_of
+from wsaios.kernel.costs.accounts import (
     ACCOUNTS,
     NO_LINEAGE,
     Lineage,
@@ -16,13 +17,12 @@ from wsaios.kernel.accounts import (
     storing_terms,
     terms_key,
 )
-from wsaios.kernel.batch_definition import stop_of
-from wsaios.kernel.cli_work import CommandOptions
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import CapRun
 from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
-from wsaios.kernel.run import NewRun
+from wsaios.kernel.storage.cli_work import CommandOptions
+from wsaios.kernel.workflows.run import NewRun
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_over
 

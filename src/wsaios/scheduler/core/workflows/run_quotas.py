@@ -4,8 +4,8 @@ from collections import deque
 from typing import Final
 
 from wsaios.kernel.errors import QuotaExceeded
-from wsaios.kernel.run import Run
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
+from wsaios.kernel.workflows.run import Run
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.workflows.live_run import LiveRun
 

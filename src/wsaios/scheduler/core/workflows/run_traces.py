@@ -3,7 +3,7 @@
 from typing import Final
 
 from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _COLLECTION: Final = "run_traces"

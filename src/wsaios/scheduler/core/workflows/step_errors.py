@@ -5,8 +5,8 @@ from collections.abc import Iterable
 import msgspec
 
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.kernel.run import WHOLE, StepState
-from wsaios.kernel.task import Failure, Outcome
+from wsaios.kernel.tasks.task import Failure, Outcome
+from wsaios.kernel.workflows.run import WHOLE, StepState
 
 
 class StepError(msgspec.Struct):

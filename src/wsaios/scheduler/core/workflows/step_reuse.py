@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from wsaios.definitions.workflow.batches import Draft
 from wsaios.definitions.workflow.definition import Definition, Step, handler_of
-from wsaios.kernel.batch_definition import put_definition
-from wsaios.kernel.cli_work import CommandOptions
-from wsaios.kernel.reuse import Sources
+from wsaios.kernel.batches.batch_definition import put_definition
+from wsaios.kernel.batches.reuse import Sources
+from wsaios.kernel.storage.cli_work import CommandOptions
 
 _MAX_SIBLINGS: Final = 100
 

@@ -15,7 +15,7 @@ from wsaios.definitions.workflow.element_reads import (
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.definitions.workflow.prepared import PreparedStep
 from wsaios.kernel.expression import Expressions
-from wsaios.kernel.run import WHOLE, StepRow, StepState
+from wsaios.kernel.workflows.run import WHOLE, StepRow, StepState
 from wsaios.scheduler.core.workflows.element_keys import element_keys
 from wsaios.scheduler.core.workflows.recovery import state_of
 

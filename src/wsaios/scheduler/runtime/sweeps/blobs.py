@@ -4,9 +4,9 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
-from wsaios.kernel import blobs
 from wsaios.kernel.ports.ledger import Commit, Ledger
-from wsaios.kernel.record import Record, RecordChange
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.storage.record import Record, RecordChange
 from wsaios.scheduler.runtime.sweeps.sweep import Sweep, SweepProgress
 
 _BLOBS_PER_STEP: Final = 20

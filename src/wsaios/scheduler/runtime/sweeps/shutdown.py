@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from wsaios.kernel.ports.ledger import Commit, Ledger, RecordsByKey
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.runtime.sweeps.blobs import BlobSweep
 from wsaios.scheduler.runtime.sweeps.steps import StepSweep
 from wsaios.scheduler.runtime.sweeps.sweep import Sweep, SweepProgress

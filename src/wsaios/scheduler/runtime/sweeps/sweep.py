@@ -6,9 +6,9 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.durable import end_of
+from wsaios.kernel.functions.durable import end_of
 from wsaios.kernel.ports.ledger import Commit, Ledger, Query, QueryResult, RecordsBetween, StoredTaskIds
-from wsaios.kernel.record import Record
+from wsaios.kernel.storage.record import Record
 
 PAGE_RECORDS: Final = 1000
 

@@ -5,7 +5,7 @@ from typing import Final
 import msgspec
 
 from wsaios.definitions.calls import check_integer
-from wsaios.kernel.alert import Alert, AlertList
+from wsaios.kernel.monitoring.alert import Alert, AlertList
 from wsaios.scheduler.service.storage.records import RecordService
 
 ALERTS: Final = "alerts"

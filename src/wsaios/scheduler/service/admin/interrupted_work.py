@@ -2,10 +2,10 @@
 
 import msgspec
 
-from wsaios.kernel.cli_work import COMMANDS, CommandWork, work_command
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import RecoveryState
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.storage.cli_work import COMMANDS, CommandWork, work_command
 
 
 def log_interrupted_work(opening: RecoveryState, log: Log) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.task import Batch
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspection.explain import (

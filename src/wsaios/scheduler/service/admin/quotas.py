@@ -4,12 +4,12 @@ import msgspec
 
 from wsaios.definitions.quotas import check_quota, check_tenant
 from wsaios.kernel.clock import Clock
-from wsaios.kernel.limit import EACH
+from wsaios.kernel.costs.quota import CONFIGURED_QUOTAS, STORED_QUOTAS, ConfiguredQuota, QuotaView, decode_cap
+from wsaios.kernel.costs.usage import BILLION, Cap, period_of
 from wsaios.kernel.ports.events import StoreQuota
 from wsaios.kernel.ports.ledger import FactOf
-from wsaios.kernel.quota import CONFIGURED_QUOTAS, STORED_QUOTAS, ConfiguredQuota, QuotaView, decode_cap
-from wsaios.kernel.usage import BILLION, Cap, period_of
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.tasks.limit import EACH
 from wsaios.scheduler import requests
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspection.usage import tenant_spend

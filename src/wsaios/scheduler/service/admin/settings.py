@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from wsaios.definitions.limits import limits_of
 from wsaios.definitions.ordering import ordering_of
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.limit import EACH, Limit, LimitView
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.ports.events import Barrier, Reorder, SetLimits
+from wsaios.kernel.tasks.limit import EACH, Limit, LimitView
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post

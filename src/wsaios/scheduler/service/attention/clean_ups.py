@@ -4,8 +4,8 @@ from collections import defaultdict
 from typing import Final
 
 from wsaios.definitions.calls import check_filter, check_integer
-from wsaios.kernel.attention import AttentionItem
-from wsaios.kernel.clean_ups import (
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.clean_ups import (
     RECENTLY_UNFINISHED,
     UnfinishedCleanUp,
     UnfinishedKind,
@@ -13,10 +13,10 @@ from wsaios.kernel.clean_ups import (
     decode_unfinished,
     recent_key,
 )
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.ledger import RecordsBetween
 from wsaios.kernel.ports.telemetry import CleanUpCount
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 

@@ -5,12 +5,12 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.attention import AttentionItem
-from wsaios.kernel.failed_tasks import FailureTally, component_of
 from wsaios.kernel.ids import encode
+from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.ledger import ById, FactsOf
-from wsaios.kernel.task import Outcome
-from wsaios.kernel.views import amount
+from wsaios.kernel.reports.views import amount
+from wsaios.kernel.tasks.failed_tasks import FailureTally, component_of
+from wsaios.kernel.tasks.task import Outcome
 from wsaios.scheduler.requests import MAX_LIST
 from wsaios.scheduler.service.attention.work import list_command
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

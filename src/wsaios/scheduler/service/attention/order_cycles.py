@@ -5,11 +5,11 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from wsaios.kernel.durable import parent_of
+from wsaios.kernel.functions.durable import parent_of
 from wsaios.kernel.ids import encode
-from wsaios.kernel.order_keys import QUEUES, queue_in, task_in
 from wsaios.kernel.ports.ledger import ById, Reads, RecordsBetween
-from wsaios.kernel.record import Record
+from wsaios.kernel.storage.record import Record
+from wsaios.kernel.tasks.order_keys import QUEUES, queue_in, task_in
 
 _PAGE: Final = 1000
 _AFTER_ALL_QUEUES: Final = "g"

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator, Mapping
 
-from wsaios.kernel.attention import RAISE_QUOTA, AttentionItem, SpentQuota
+from wsaios.kernel.monitoring.attention import RAISE_QUOTA, AttentionItem, SpentQuota
+from wsaios.kernel.reports.views import amount
 from wsaios.kernel.states import State
-from wsaios.kernel.views import amount
-from wsaios.scheduler.core.dispatch.spent_quotas import spent_quotas_in, spent_quotas_query
+from wsaios.scheduler.core.dispatch.spending.spent_quotas import spent_quotas_in, spent_quotas_query
 from wsaios.scheduler.service.attention.work import START_COMMAND
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 

@@ -9,10 +9,11 @@ import msgspec
 
 from wsaios.definitions.triggers.cron import Cron
 from wsaios.definitions.triggers.periods import MAX_BACKFILL_TIMES
-from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.attention import AttentionItem
+from wsaios.kernel.costs.accounts import kind_of
+from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.ledger import FactOf, FactsOf, Reads
-from wsaios.kernel.trigger import (
+from wsaios.kernel.reports.views import amount
+from wsaios.kernel.workflows.trigger import (
     TRIGGER_STATES,
     Gap,
     StartWorkflow,
@@ -21,7 +22,6 @@ from wsaios.kernel.trigger import (
     TriggerSpec,
     TriggerState,
 )
-from wsaios.kernel.views import amount
 from wsaios.scheduler.core.triggers.gaps import backfill_remedy, times_of
 from wsaios.scheduler.core.triggers.problems import compiled_copy, overdue, problems_of, unfilled_gaps
 from wsaios.scheduler.core.triggers.registry import (

@@ -5,11 +5,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
-from wsaios.kernel.attention import AttentionItem
 from wsaios.kernel.ids import encode
+from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.ports.workers import WorkerView
-from wsaios.kernel.views import Overview, amount
+from wsaios.kernel.reports.views import Overview, amount
 from wsaios.scheduler.service.attention.order_cycles import KeyWait
 from wsaios.scheduler.service.inspection.explain import paused_names
 

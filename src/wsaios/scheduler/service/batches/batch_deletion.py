@@ -4,12 +4,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.kernel.accounts import kind_of
-from wsaios.kernel.durable import KEPT, prefix_of
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.errors import NotPossible, UnknownTask
+from wsaios.kernel.functions.durable import KEPT, prefix_of
 from wsaios.kernel.ids import encode
-from wsaios.kernel.record import CACHED_BY_BATCH, MODEL_CACHE, RecordChange
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.reports.views import BatchView
+from wsaios.kernel.storage.record import CACHED_BY_BATCH, MODEL_CACHE, RecordChange
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.storage.records import RecordService

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from wsaios.kernel.batch_progress import BatchProgress
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.filters import TaskFilter
+from wsaios.kernel.reports.batch_progress import BatchProgress
 from wsaios.kernel.states import State
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.inspection.inspect import Inspector

@@ -12,18 +12,18 @@ from wsaios.definitions.credentials import shown_arguments
 from wsaios.definitions.json_schema import schema_fields
 from wsaios.definitions.rendering import template_warning
 from wsaios.definitions.schema_types import type_of
-from wsaios.kernel.batch_definition import BatchDefinition, definition_of, handlers_of
-from wsaios.kernel.blobs import MARK
-from wsaios.kernel.cascade import is_kept
+from wsaios.kernel.batches.batch_definition import BatchDefinition, definition_of, handlers_of
+from wsaios.kernel.batches.prompt_counts import was_cut
+from wsaios.kernel.costs.usage import NOTHING
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import IdRange, decode, encode
+from wsaios.kernel.models.cascade import is_kept
 from wsaios.kernel.ports.ledger import Payload
-from wsaios.kernel.prompt_counts import was_cut
+from wsaios.kernel.reports.views import CUT_PROMPT, RowResult
 from wsaios.kernel.states import State
-from wsaios.kernel.task import MODEL, Batch, BatchState, Body, Failure, Flag, Outcome
-from wsaios.kernel.usage import NOTHING
+from wsaios.kernel.storage.blobs import MARK
+from wsaios.kernel.tasks.task import MODEL, Batch, BatchState, Body, Failure, Flag, Outcome
 from wsaios.kernel.value_type import ValueType
-from wsaios.kernel.views import CUT_PROMPT, RowResult
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
 from wsaios.scheduler.service.storage.records import RecordService

@@ -14,15 +14,15 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from wsaios.kernel.accounts import LINEAGE, NO_LINEAGE
-from wsaios.kernel.batch_progress import FoundBatch, HandlerInfo
+from wsaios.kernel.costs.accounts import LINEAGE, NO_LINEAGE
 from wsaios.kernel.errors import NoOwner, UnknownBatch
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.ports.filters import ID_MAX, BatchFilter
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.reports.batch_progress import FoundBatch, HandlerInfo
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Batch, BatchState
 from wsaios.scheduler import requests
 from wsaios.scheduler.core.accounts.spared import CANCELLED_ABOVE
 from wsaios.scheduler.runtime.loop import Loop

@@ -7,15 +7,15 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final
 
-from wsaios.kernel.batch_definition import handlers_of
-from wsaios.kernel.durable import STEPS, StepRecord, decode_step, encode_step, step_key
+from wsaios.kernel.batches.batch_definition import handlers_of
 from wsaios.kernel.errors import UnknownBatch
+from wsaios.kernel.functions.durable import STEPS, StepRecord, decode_step, encode_step, step_key
+from wsaios.kernel.functions.step_names import read_step_name
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.ports.ledger import EndedAfter
-from wsaios.kernel.record import RecordChange
 from wsaios.kernel.states import State
-from wsaios.kernel.step_names import read_step_name
-from wsaios.kernel.task import MODEL, Outcome
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import MODEL, Outcome
 from wsaios.scheduler.core.state.task_table import PASSED_ON
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

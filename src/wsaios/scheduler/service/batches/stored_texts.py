@@ -13,19 +13,19 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.calls import check_integer
-from wsaios.kernel.chunks import tenant_key
-from wsaios.kernel.errors import InvalidInput, UnknownRun
-from wsaios.kernel.ids import IdRange, decode, encode
-from wsaios.kernel.ports.ledger import RecordsByKey, RunsById
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.stored_text import (
+from wsaios.kernel.batches.stored_text import (
     STORED_TEXTS,
     TEXT_BYTES_PER_REQUEST,
     TEXTS_BY_WORK,
     TEXTS_PER_REQUEST,
     StoredText,
 )
-from wsaios.kernel.task import Batch
+from wsaios.kernel.errors import InvalidInput, UnknownRun
+from wsaios.kernel.ids import IdRange, decode, encode
+from wsaios.kernel.ports.ledger import RecordsByKey, RunsById
+from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.inspection.task_inputs import stored_columns
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

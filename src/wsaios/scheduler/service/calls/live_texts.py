@@ -8,9 +8,11 @@ from itertools import chain
 from secrets import randbits
 from typing import Final
 
-from wsaios.kernel.durable import STEPS, decode_step, prefix_of
 from wsaios.kernel.errors import InvalidInput, UnknownTask
-from wsaios.kernel.live_text import (
+from wsaios.kernel.functions.durable import STEPS, decode_step, prefix_of
+from wsaios.kernel.ports.engine import ProgressReport
+from wsaios.kernel.states import State
+from wsaios.kernel.tasks.live_text import (
     LEADER_BYTES,
     TASK_BYTES,
     UNKNOWN_TASK,
@@ -21,8 +23,6 @@ from wsaios.kernel.live_text import (
     TextPiece,
     answer_piece,
 )
-from wsaios.kernel.ports.engine import ProgressReport
-from wsaios.kernel.states import State
 from wsaios.scheduler.requests import MAX_LIST, ReadTexts
 from wsaios.scheduler.runtime.change_feed import ChangeFeed
 from wsaios.scheduler.runtime.loop import Loop

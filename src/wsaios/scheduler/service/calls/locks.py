@@ -8,9 +8,9 @@ import msgspec
 
 from wsaios.definitions.calls import check_name, seconds
 from wsaios.kernel.clock import Clock
-from wsaios.kernel.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.scheduler import requests
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.storage.records import RecordService

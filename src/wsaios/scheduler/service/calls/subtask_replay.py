@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from wsaios.kernel.accounts import LINEAGE, Lineage, lineage_in
+from wsaios.kernel.costs.accounts import LINEAGE, Lineage, lineage_in
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, Outcome
+from wsaios.kernel.tasks.task import Batch, Outcome
 from wsaios.scheduler.core.accounts.spared import CANCELLED_ABOVE, reason_for
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.scheduler.service.control import ControlService

@@ -5,12 +5,12 @@ from typing import Any, NamedTuple
 
 from wsaios.kernel.codec.json_value import same
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
+from wsaios.kernel.goals.state_value import STATE, StateChange, StoredValue, parts_of
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.components import ComponentSet
 from wsaios.kernel.ports.events import Barrier
 from wsaios.kernel.ports.ledger import FactLog
-from wsaios.kernel.state_value import STATE, StateChange, StoredValue, parts_of
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.views import moment
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

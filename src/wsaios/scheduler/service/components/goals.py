@@ -12,7 +12,7 @@ from wsaios.kernel.goals.feedback import Refusal
 from wsaios.kernel.goals.goal import GoalView
 from wsaios.kernel.ports.components import Goals
 from wsaios.kernel.ports.events import Barrier
-from wsaios.kernel.task import DEFAULT_TENANT, NAME_LENGTH
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, NAME_LENGTH
 from wsaios.scheduler import requests
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.components.feedback import FeedbackService

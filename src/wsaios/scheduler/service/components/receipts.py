@@ -8,7 +8,7 @@ import msgspec
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
 from wsaios.kernel.ports.component_calls import ComponentCall
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.components.component_calls import ComponentCallService
 from wsaios.scheduler.service.storage.records import RecordService

@@ -7,14 +7,14 @@ import msgspec
 from wsaios.definitions.credentials import shown_arguments
 from wsaios.definitions.rendering import columns_and_arguments, decode_row, split_stored
 from wsaios.definitions.search_conditions import Conditions, decode_fields
-from wsaios.kernel import blobs
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.filters import TaskFilter
 from wsaios.kernel.ports.ledger import Payload, TaskView
-from wsaios.kernel.search_page import SearchPage, merge_pages
-from wsaios.kernel.task import MODEL, Codec
-from wsaios.kernel.task_names import NAMED_IN_ARGUMENTS, django_arguments, task_name
-from wsaios.kernel.views import Status
+from wsaios.kernel.reports.search_page import SearchPage, merge_pages
+from wsaios.kernel.reports.views import Status
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.tasks.task import MODEL, Codec
+from wsaios.kernel.tasks.task_names import NAMED_IN_ARGUMENTS, django_arguments, task_name
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.task_inputs import arguments_json, keeps_arguments

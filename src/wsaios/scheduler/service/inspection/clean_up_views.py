@@ -1,11 +1,11 @@
 """The fields of a task's status that are about the clean-up of a durable function."""
 
-from wsaios.kernel.clean_ups import UNFINISHED, UnfinishedCleanUp, decode_unfinished
-from wsaios.kernel.durable import prefix_of
+from wsaios.kernel.functions.clean_ups import UNFINISHED, UnfinishedCleanUp, decode_unfinished
+from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import RecordsByKey
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Flag, Outcome
+from wsaios.kernel.tasks.task import Body, Flag, Outcome
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 

@@ -4,9 +4,9 @@ from typing import Final
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import TaskView
+from wsaios.kernel.reports.views import moment
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Task
-from wsaios.kernel.views import moment
+from wsaios.kernel.tasks.task import Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 

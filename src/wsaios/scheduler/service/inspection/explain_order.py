@@ -1,10 +1,10 @@
 """Explains the wait of a task for its turn under an order key."""
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.order_keys import QUEUES, Turn, queue_name, task_in
 from wsaios.kernel.ports.ledger import RecordsBetween, TaskView
+from wsaios.kernel.reports.views import Why, moment
 from wsaios.kernel.states import State
-from wsaios.kernel.views import Why, moment
+from wsaios.kernel.tasks.order_keys import QUEUES, Turn, queue_name, task_in
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 

@@ -5,9 +5,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.kernel.ids import encode
+from wsaios.kernel.reports.views import Why
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard, Task
-from wsaios.kernel.views import Why
+from wsaios.kernel.tasks.task import Shard, Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.dispatch.starter import MAX_PREEMPTIONS, has_used_preemptions
 

@@ -2,14 +2,14 @@
 
 from collections import defaultdict
 
-from wsaios.kernel.accounts import lineage_in
-from wsaios.kernel.attention import SpentQuota
+from wsaios.kernel.costs.accounts import lineage_in
 from wsaios.kernel.ids import encode
+from wsaios.kernel.monitoring.attention import SpentQuota
 from wsaios.kernel.ports.filters import ID_MAX
-from wsaios.kernel.task import Flag, Task
+from wsaios.kernel.tasks.task import Flag, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.core.dispatch.spent_quotas import spent_quota_query, spent_quotas_in
+from wsaios.scheduler.core.dispatch.spending.spent_quotas import spent_quota_query, spent_quotas_in
 from wsaios.scheduler.service.inspection.explain_models import called_handlers
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 

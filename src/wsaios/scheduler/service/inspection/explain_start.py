@@ -8,11 +8,11 @@ from operator import attrgetter
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Priority
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard, Task
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.inspection.explain import SortKey, calls_without_attempt, suspension

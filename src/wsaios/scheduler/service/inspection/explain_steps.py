@@ -1,10 +1,10 @@
 """Explains what a durable function waits for, and which cap holds up the work around a task."""
 
-from wsaios.kernel.accounts import lineage_in
-from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.batches.batch_definition import stop_of
+from wsaios.kernel.costs.accounts import lineage_in
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Task
+from wsaios.kernel.tasks.task import Flag, Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.core.durable.functions import describe
 from wsaios.scheduler.service.inspection.explain import Blocker, missing_handler_or_lane

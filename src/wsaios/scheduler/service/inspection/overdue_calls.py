@@ -4,9 +4,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import TASKS
-from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.limit import TASKS
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.components.executor.values import Ref

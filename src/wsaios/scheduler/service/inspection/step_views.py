@@ -2,10 +2,10 @@
 
 import msgspec
 
-from wsaios.kernel.durable import StepRecord, TaskStep
+from wsaios.kernel.costs.usage import NOTHING
+from wsaios.kernel.functions.durable import StepRecord, TaskStep
 from wsaios.kernel.ids import encode
-from wsaios.kernel.usage import NOTHING
-from wsaios.kernel.views import moment, moment_or_none
+from wsaios.kernel.reports.views import moment, moment_or_none
 from wsaios.scheduler.service.accounts import AccountReader
 
 

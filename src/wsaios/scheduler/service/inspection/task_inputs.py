@@ -6,12 +6,12 @@ from typing import Final
 import msgspec
 
 from wsaios.definitions.rendering import columns_of, decode_row, render_row, render_stage, split_stored
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.model_kinds import LANGUAGE_MODEL
+from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
 from wsaios.kernel.ports.ledger import Payload, TaskView
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Codec, Flag, HandlerSpec, kind_of
+from wsaios.kernel.tasks.task import Codec, Flag, HandlerSpec, kind_of
 
 NOT_KEPT: Final = b"null"
 

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from wsaios.kernel.task_log import LOGS, LogLine, log_keys, log_prefix
+from wsaios.kernel.tasks.task_log import LOGS, LogLine, log_keys, log_prefix
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.storage.records import RecordService
 

@@ -6,10 +6,10 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.costs.usage import BY_BATCH, BY_TENANT, GROUPS, NOTHING, Spend, Subtotal, UsageRow
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.usage import BY_BATCH, BY_TENANT, GROUPS, NOTHING, Spend, Subtotal, UsageRow
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.storage.records import RecordService
 

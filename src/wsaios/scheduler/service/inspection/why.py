@@ -6,15 +6,15 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.cascade import WAITS, is_held
+from wsaios.kernel.batches.reuse import AWAITS_PROVIDER
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.ids import encode
-from wsaios.kernel.intake import NOT_ADMITTED
+from wsaios.kernel.models.cascade import WAITS, is_held
 from wsaios.kernel.ports.ledger import Rows, TaskView
-from wsaios.kernel.reuse import AWAITS_PROVIDER
+from wsaios.kernel.reports.views import Why, amount, moment
 from wsaios.kernel.states import State
-from wsaios.kernel.task import BatchState, Flag, Outcome, Task
-from wsaios.kernel.views import Why, amount, moment
+from wsaios.kernel.tasks.intake import NOT_ADMITTED
+from wsaios.kernel.tasks.task import BatchState, Flag, Outcome, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.inspection import explain, explain_start, explain_steps

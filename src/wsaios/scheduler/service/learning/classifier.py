@@ -11,7 +11,7 @@ from sklearn.dummy import DummyClassifier
 from sklearn.linear_model import LogisticRegression
 from threadpoolctl import ThreadpoolController  # type: ignore[import-untyped]  # it ships no types
 
-from wsaios.kernel.classifier import Prediction
+from wsaios.kernel.batches.classifier import Prediction
 from wsaios.scheduler.service.learning.blas_threads import one_blas_thread
 from wsaios.scheduler.service.learning.features import Features, Matrix
 

@@ -13,7 +13,7 @@ from sklearn.feature_extraction.text import TfidfVectorizer
 from sklearn.pipeline import make_union
 from sklearn.preprocessing import normalize
 
-from wsaios.kernel.classifier import MAX_WORD_CHARS
+from wsaios.kernel.batches.classifier import MAX_WORD_CHARS
 
 Matrix: TypeAlias = NDArray[np.float32]
 

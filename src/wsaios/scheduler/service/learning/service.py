@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.classifier import Fit, Prediction
+from wsaios.kernel.batches.classifier import Fit, Prediction
 from wsaios.kernel.errors import LedgerUnavailable, MissingExtra, WsaiosError
-from wsaios.kernel.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.events import Fitted
 from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
-from wsaios.kernel.task import HandlerSpec, kind_of
+from wsaios.kernel.tasks.task import HandlerSpec, kind_of
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

@@ -6,9 +6,9 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.calls import check_integer
-from wsaios.kernel.config_version import ConfigVersion
 from wsaios.kernel.errors import NotPossible
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.config_version import ConfigVersion
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.service.storage.records import RecordService
 
 _COLLECTION: Final = "config_versions"

@@ -18,10 +18,10 @@ from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler, UnknownRun, UnknownWorkflow
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.log import Log
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.rollout import Rollout, RolloutOptions, RolloutState
-from wsaios.kernel.run import Published, RunState
-from wsaios.kernel.views import RunView, moment
+from wsaios.kernel.reports.views import RunView, moment
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.workflows.rollout import Rollout, RolloutOptions, RolloutState
+from wsaios.kernel.workflows.run import Published, RunState
 from wsaios.scheduler import requests
 from wsaios.scheduler.core.workflows.catalog import ALL
 from wsaios.scheduler.service.storage.records import RecordService

@@ -14,10 +14,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.kernel.answer_index import IndexEntry
+from wsaios.kernel.batches.answer_index import IndexEntry
+from wsaios.kernel.batches.reuse import Calls, FoundRow, bound_handler
 from wsaios.kernel.ids import IdRange, walk
 from wsaios.kernel.ports.ledger import EntriesOfRows, Reads
-from wsaios.kernel.reuse import Calls, FoundRow, bound_handler
 from wsaios.scheduler.service.reuse.digests import Request
 from wsaios.scheduler.service.reuse.entries import candidates_for, number_entries
 from wsaios.scheduler.service.reuse.origins import Origins

@@ -11,8 +11,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.definitions.model_inputs import TOKEN_LIMITS
-from wsaios.kernel.answer_index import IndexEntry
-from wsaios.kernel.reuse import DEFAULTS_SEPARATOR, model_in, split_serving
+from wsaios.kernel.batches.answer_index import IndexEntry
+from wsaios.kernel.batches.reuse import DEFAULTS_SEPARATOR, model_in, split_serving
 
 _TOKEN_LIMIT_NAMES: Final = {"params": frozenset(TOKEN_LIMITS), "body": frozenset({*TOKEN_LIMITS, "max_output_tokens"})}
 """The names of the token limit. `params` go to the chat API, whose servers may ignore ``max_output_tokens``."""

@@ -14,9 +14,9 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from wsaios.kernel.answer_index import IndexEntry, Origin
+from wsaios.kernel.batches.answer_index import IndexEntry, Origin
+from wsaios.kernel.batches.reuse import ENDPOINT_SETS
 from wsaios.kernel.ports.ledger import FactsOf, Reads
-from wsaios.kernel.reuse import ENDPOINT_SETS
 from wsaios.scheduler.service.reuse.digests import ModelScope, Request
 
 

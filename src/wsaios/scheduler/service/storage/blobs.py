@@ -1,18 +1,18 @@
-"""Store and read blobs. `kernel/blobs.py` describes them."""
+"""Store and read blobs. `kernel/storage/blobs.py` describes them."""
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Final
 
 from wsaios.definitions.calls import check_name
-from wsaios.kernel import blobs
-from wsaios.kernel.blobs import Blob
-from wsaios.kernel.chunks import CHUNK_BYTES, chunk_key, chunk_keys, tenant_key
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput, LedgerBroken
 from wsaios.kernel.ports.ledger import RecordsByKey
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.task import DEFAULT_TENANT
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.storage.blobs import Blob
+from wsaios.kernel.storage.chunks import CHUNK_BYTES, chunk_key, chunk_keys, tenant_key
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 

@@ -8,7 +8,7 @@ from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import WriteRecords
 from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey
-from wsaios.kernel.record import MAX_KEY_BYTES, MAX_WRITE_BYTES, Record, RecordChange
+from wsaios.kernel.storage.record import MAX_KEY_BYTES, MAX_WRITE_BYTES, Record, RecordChange
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

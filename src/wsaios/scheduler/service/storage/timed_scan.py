@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, Generic, NamedTuple
 
 from wsaios.kernel.ids import Prefix, encode
-from wsaios.kernel.search_page import SearchPage, View, page_of
-from wsaios.kernel.views import moment
+from wsaios.kernel.reports.search_page import SearchPage, View, page_of
+from wsaios.kernel.reports.views import moment
 
 TIME_LIMIT_S: Final = 1.0
 _FIRST_ROWS: Final = 16

@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable
 
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.definitions.large_values import split_large
-from wsaios.kernel.blobs import RAISE_LIMIT, Blob, resolved_size, too_large
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.storage.blobs import RAISE_LIMIT, Blob, resolved_size, too_large
 
 
 class LargeCalls:

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Iterable
 
-from wsaios.kernel.durable import parent_of
-from wsaios.kernel.order_keys import own_key_error
-from wsaios.kernel.task import Body, Shard
+from wsaios.kernel.functions.durable import parent_of
+from wsaios.kernel.tasks.order_keys import own_key_error
+from wsaios.kernel.tasks.task import Body, Shard
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 

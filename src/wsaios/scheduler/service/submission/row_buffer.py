@@ -11,7 +11,7 @@ import msgspec
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.definitions.row_checks import RowCheck
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 
 Rows = Iterable[Mapping[str, object]] | AsyncIterable[Mapping[str, object]]
 CHUNK_ROWS: Final = 2000

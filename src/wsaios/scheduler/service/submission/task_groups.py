@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.ports.events import SubmitGroup
-from wsaios.kernel.signature import check_names
-from wsaios.kernel.task import MODEL, HandlerSpec, NewTask
+from wsaios.kernel.tasks.signature import check_names
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec, NewTask
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 

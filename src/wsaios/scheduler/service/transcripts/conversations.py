@@ -14,8 +14,8 @@ import msgspec
 
 from wsaios.definitions.transcripts.messages import answer_messages
 from wsaios.definitions.transcripts.request_pieces import ANSWER, INSTRUCTIONS, PieceReader
-from wsaios.kernel.durable import StepRecord
-from wsaios.kernel.transcript import KeptRequest, Message, answer_key, decode_request, piece_key, request_key
+from wsaios.kernel.functions.durable import StepRecord
+from wsaios.kernel.functions.transcript import KeptRequest, Message, answer_key, decode_request, piece_key, request_key
 from wsaios.scheduler.service.transcripts.outline import Listed
 
 

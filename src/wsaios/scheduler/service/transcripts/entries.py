@@ -5,9 +5,9 @@ from typing import Any, Final
 from msgspec.structs import asdict, replace
 
 from wsaios.definitions.transcripts.messages import answer_messages
-from wsaios.kernel.durable import TaskStep
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.transcript import TranscriptStep
+from wsaios.kernel.functions.durable import TaskStep
+from wsaios.kernel.functions.transcript import TranscriptStep
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler.service.transcripts.conversations import Conversations, ModelCall
 from wsaios.scheduler.service.transcripts.outline import Listed
 

@@ -6,9 +6,9 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.durable import StepRecord, approves, decode_step
-from wsaios.kernel.record import Record
-from wsaios.kernel.step_names import APPROVE, BEGIN, CANCELLED, StepName, read_step_name
+from wsaios.kernel.functions.durable import StepRecord, approves, decode_step
+from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CANCELLED, StepName, read_step_name
+from wsaios.kernel.storage.record import Record
 
 
 class Listed(NamedTuple):

@@ -8,13 +8,13 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.definitions.calls import check_integer
-from wsaios.kernel.durable import APPROVALS, STEPS, WaitView, approval_key, prefix_of
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.durable import APPROVALS, STEPS, WaitView, approval_key, prefix_of
+from wsaios.kernel.functions.transcript import PAGE_ENTRIES, REQUESTS, TranscriptPage, TranscriptStep
 from wsaios.kernel.ids import IdRange, encode, walk
 from wsaios.kernel.ports.ledger import TaskView
-from wsaios.kernel.record import Record
-from wsaios.kernel.transcript import PAGE_ENTRIES, REQUESTS, TranscriptPage, TranscriptStep
-from wsaios.kernel.views import moment_or_none
+from wsaios.kernel.reports.views import moment_or_none
+from wsaios.kernel.storage.record import Record
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.step_views import step_view

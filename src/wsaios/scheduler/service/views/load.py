@@ -3,11 +3,11 @@
 from collections.abc import Collection, Iterator
 from typing import NamedTuple, Self
 
-from wsaios.kernel.alert import Degradation
-from wsaios.kernel.parked import Parked
+from wsaios.kernel.monitoring.alert import Degradation
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard, lane_of
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Shard, lane_of
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from wsaios.kernel.provider_batch import Job, Ref
+from wsaios.kernel.providers.provider_batch import Job, Ref
 from wsaios.scheduler.runtime.loop import Loop
 
 

@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from wsaios.kernel.ports.ledger import RecoveryState
-from wsaios.kernel.run import Run
-from wsaios.kernel.task import Batch, HandlerSpec, LaneKind, Shard, Task
+from wsaios.kernel.tasks.task import Batch, HandlerSpec, LaneKind, Shard, Task
+from wsaios.kernel.workflows.run import Run
 from wsaios.scheduler.core.dispatch.provider_rows import at_provider
 from wsaios.scheduler.runtime.loop import Loop
 

@@ -1,9 +1,9 @@
 """Loads task outcomes from the ledger. Requests that arrive during one query share the next query."""
 
-from wsaios.kernel.blobs import STORED_RESULT
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Closed
+from wsaios.kernel.storage.blobs import STORED_RESULT
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.blobs import BlobReader
 from wsaios.scheduler.service.storage.shared_query import SharedQuery

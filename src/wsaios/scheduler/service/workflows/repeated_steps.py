@@ -9,7 +9,7 @@ from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.definitions.workflow.prepared import reads
 from wsaios.definitions.workflow.template import expressions_in, prepared
 from wsaios.kernel.errors import UnknownWorkflow
-from wsaios.kernel.run import EARLIER_CHILDREN, NewRun, StepRow, StepState
+from wsaios.kernel.workflows.run import EARLIER_CHILDREN, NewRun, StepRow, StepState
 from wsaios.scheduler.core.workflows.recovery import state_of
 from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.expressions.outline import Outline, Outlines

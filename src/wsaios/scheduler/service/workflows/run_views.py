@@ -13,13 +13,13 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.definitions.workflow.definition import Step, work_of
-from wsaios.kernel.accounts import Statement, Terms
+from wsaios.kernel.costs.accounts import Statement, Terms
+from wsaios.kernel.costs.usage import Cap
 from wsaios.kernel.ids import encode
-from wsaios.kernel.run import WHOLE, Run, RunState, StepRow, StepState
+from wsaios.kernel.reports.views import RunView, StepItem, StepView, moment
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, Outcome, Task
-from wsaios.kernel.usage import Cap
-from wsaios.kernel.views import RunView, StepItem, StepView, moment
+from wsaios.kernel.tasks.task import Failure, Outcome, Task
+from wsaios.kernel.workflows.run import WHOLE, Run, RunState, StepRow, StepState
 from wsaios.scheduler.core.workflows.recovery import state_of
 
 _FIRST_END_STATE: Final = int(StepState.SUCCEEDED)

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from wsaios.definitions.workflow.definition import Step
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.kernel.run import Run, RunState, StepRow
-from wsaios.kernel.task import Outcome, Task
-from wsaios.kernel.views import StepView
+from wsaios.kernel.reports.views import StepView
+from wsaios.kernel.tasks.task import Outcome, Task
+from wsaios.kernel.workflows.run import Run, RunState, StepRow
 from wsaios.scheduler.service.workflows.run_views import SAMPLED_TASKS, count_truncated, sample_tasks, step_view
 
 _REMEMBERED_STEPS: Final = 1000

@@ -10,8 +10,8 @@ from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.errors import InvalidInput, UnknownRun
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import ById, DefinitionOf, ResultsOf, RunsById, StepsOf, StepsOfRuns
-from wsaios.kernel.run import WHOLE, Run, StepRow
-from wsaios.kernel.task import Outcome, Task
+from wsaios.kernel.tasks.task import Outcome, Task
+from wsaios.kernel.workflows.run import WHOLE, Run, StepRow
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.shared_query import SharedQuery
 

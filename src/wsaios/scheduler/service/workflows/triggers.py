@@ -18,8 +18,9 @@ from wsaios.kernel.clock import Clock
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput, NotPossible
 from wsaios.kernel.ports.events import ActOnTrigger, DropBackfill, Emit, Event, PutTrigger, QueryTriggers, QueueBackfill
-from wsaios.kernel.task import HandlerSpec
-from wsaios.kernel.trigger import (
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.tasks.task import HandlerSpec
+from wsaios.kernel.workflows.trigger import (
     OnCron,
     StartBatch,
     StartWorkflow,
@@ -28,7 +29,6 @@ from wsaios.kernel.trigger import (
     TriggerVerb,
     TriggerView,
 )
-from wsaios.kernel.views import moment
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.learning.service import require_classifier
 

@@ -8,8 +8,8 @@ import msgspec
 from starlette.datastructures import FormData, UploadFile
 from starlette.responses import Response, StreamingResponse
 
-from wsaios.kernel.chunks import CHUNK_BYTES
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.storage.chunks import CHUNK_BYTES
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
 from wsaios.server.rest.openai.errors import Refusal, missing

@@ -5,7 +5,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.openai.errors import Refusal
 from wsaios.server.rest.openai.routing import openai_routes

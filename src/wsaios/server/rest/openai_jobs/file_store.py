@@ -7,9 +7,9 @@ from typing import Final, Literal
 
 import msgspec
 
-from wsaios.kernel.chunks import CHUNK_BYTES, chunk_keys, deleting, tenant_key, writing
 from wsaios.kernel.errors import NotPossible, WsaiosError
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.chunks import CHUNK_BYTES, chunk_keys, deleting, tenant_key, writing
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
 from wsaios.server.rest.openai_jobs.ids import FILE, is_id

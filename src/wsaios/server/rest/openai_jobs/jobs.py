@@ -9,8 +9,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from wsaios.kernel.chunks import tenant_key
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
 from wsaios.server.access.identity import Identity

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator
 from wsaios.inference.formats.batch_lines import error_line, output_line
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.reports.views import BatchView, RowResult
 from wsaios.kernel.states import State
-from wsaios.kernel.views import BatchView, RowResult
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.requests import Responder
 from wsaios.server.rest.openai_jobs.file_store import FileObject, FileStore

@@ -7,7 +7,7 @@ from tempfile import TemporaryFile
 from wsaios.engines.tenant_threads import in_turn
 from wsaios.inference.formats.batch_lines import standard_url
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, QuotaExceeded, WsaiosError
-from wsaios.kernel.task import BULK_TO, MODEL, Batch
+from wsaios.kernel.tasks.task import BULK_TO, MODEL, Batch
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.locks import LockHolder
 from wsaios.server.access.guard import Guard

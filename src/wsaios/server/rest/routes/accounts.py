@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 from starlette.exceptions import HTTPException
 
-from wsaios.kernel.usage import UsageRow
+from wsaios.kernel.costs.usage import UsageRow
 from wsaios.scheduler import requests
 from wsaios.server.access.audit import AuditEntry
 from wsaios.server.access.identity import Role, role_of

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from wsaios.kernel.alert import AlertList
+from wsaios.kernel.monitoring.alert import AlertList
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, PageSize

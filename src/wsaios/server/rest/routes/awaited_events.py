@@ -4,10 +4,10 @@ from collections import deque
 from contextlib import suppress
 from typing import Final
 
-from wsaios.kernel.accounts import kind_of
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.errors import InvalidInput, UnknownRun, UnknownTask
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.views import RunView, StepView
+from wsaios.kernel.reports.views import RunView, StepView
 from wsaios.scheduler import requests
 from wsaios.server.access.guard import Guard
 

@@ -9,7 +9,7 @@ from wsaios.definitions.cascade_options import cheap_handlers
 from wsaios.definitions.row_checks import first_calls
 from wsaios.inference.serving.cost_estimates import WayEstimate
 from wsaios.kernel.errors import InvalidInput, UnknownHandler
-from wsaios.kernel.task import MODEL, HandlerSpec
+from wsaios.kernel.tasks.task import MODEL, HandlerSpec
 from wsaios.scheduler.requests import AnsweredRequests
 from wsaios.scheduler.service.reuse.forecast import PART_ROWS, NumberedRequest, numbered_requests
 from wsaios.server.access.identity import Role

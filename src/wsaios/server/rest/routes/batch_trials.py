@@ -8,11 +8,11 @@ import msgspec
 from wsaios.definitions.batch_options import CHANGEABLE, asking_except
 from wsaios.definitions.credentials import has_hidden
 from wsaios.definitions.examples import decode_examples
-from wsaios.kernel.batch_definition import BatchDefinition
+from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.ids import decode
-from wsaios.kernel.task import MODEL
-from wsaios.kernel.trial_views import BatchSummary, WrongRow
-from wsaios.kernel.views import BatchView
+from wsaios.kernel.reports.trial_views import BatchSummary, WrongRow
+from wsaios.kernel.reports.views import BatchView
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, number_in_path

@@ -15,11 +15,11 @@ from wsaios.definitions.credentials import misplaced
 from wsaios.definitions.fields import schema_warning
 from wsaios.definitions.row_checks import first_calls
 from wsaios.engines.tenant_threads import in_turn, turn
-from wsaios.kernel.batch_definition import definition_of
+from wsaios.kernel.batches.batch_definition import definition_of
 from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
 from wsaios.kernel.ids import encode
 from wsaios.kernel.message import option, spell
-from wsaios.kernel.task import Batch, BatchState, HandlerSpec
+from wsaios.kernel.tasks.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
 from wsaios.server.access.identity import Role

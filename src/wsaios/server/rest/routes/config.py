@@ -4,7 +4,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from wsaios.kernel.config_version import ConfigVersion
+from wsaios.kernel.storage.config_version import ConfigVersion
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Page, PageSize, page

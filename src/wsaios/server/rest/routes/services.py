@@ -7,8 +7,8 @@ import msgspec
 
 from wsaios.inference.formats.requests import CHAT, COMPLETIONS, EMBEDDINGS
 from wsaios.inference.formats.rerank import RERANK
-from wsaios.kernel.run import Published
-from wsaios.kernel.task import MODEL
+from wsaios.kernel.tasks.task import MODEL
+from wsaios.kernel.workflows.run import Published
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Filter, Page, PageSize, page

@@ -8,7 +8,7 @@ import msgspec
 from starlette.exceptions import HTTPException
 
 from wsaios.kernel.errors import VersionConflict
-from wsaios.kernel.state_value import StateChange, StateKey, StateValue
+from wsaios.kernel.goals.state_value import StateChange, StateKey, StateValue
 from wsaios.scheduler.api.component_clients import StateClient
 from wsaios.scheduler.requests import StateHistory
 from wsaios.server.access.identity import Role

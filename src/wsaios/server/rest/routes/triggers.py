@@ -6,11 +6,11 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from wsaios.kernel.accounts import kind_of
 from wsaios.kernel.codec.json_value import checked
+from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.errors import UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.trigger import OnCron, Overlap, Start, TriggerSpec, TriggerView, When
+from wsaios.kernel.workflows.trigger import OnCron, Overlap, Start, TriggerSpec, TriggerView, When
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Body

@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.errors import UnknownRun
 from wsaios.kernel.ids import decode
-from wsaios.kernel.views import RunView
+from wsaios.kernel.reports.views import RunView
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, number_in

@@ -11,8 +11,8 @@ from wsaios.engines.invoke.durable.errors import Origin, from_step, origins, rep
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing
 from wsaios.engines.invoke.durable.step_errors import StepErrors
 from wsaios.engines.invoke.durable.stopping.cancellation import Cancellation
-from wsaios.engines.invoke.owner import Owner
-from wsaios.kernel.durable import StepPage, StepRecord
+from wsaios.engines.invoke.leader import Owner
+from wsaios.kernel.functions.durable import StepPage, StepRecord
 
 TASK = 1
 

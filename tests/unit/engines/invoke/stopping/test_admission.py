@@ -9,7 +9,7 @@ from tests.unit.engines.invoke.stopping.calls import Call, coroutine, inside, ra
 from wsaios.engines.invoke.durable import connection
 from wsaios.engines.invoke.durable.chains import current_chain
 from wsaios.engines.invoke.durable.order import let_others_react
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 
 def group_after_cancellation():

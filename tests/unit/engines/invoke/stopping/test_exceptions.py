@@ -9,7 +9,7 @@ from tests.unit.engines.invoke.stopping.calls import TASK, coroutine, failure_of
 from wsaios import RetryAfter
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.stopping.conversions import originals
-from wsaios.kernel.stop_report import EMPTY_REPORT, StopReport
+from wsaios.kernel.functions.stop_report import EMPTY_REPORT, StopReport
 
 
 def replacing(earlier, kind=LookupError):

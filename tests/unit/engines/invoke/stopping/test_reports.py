@@ -9,7 +9,7 @@ from tests.unit.engines.invoke.stopping.calls import TASK, Call, coroutine, fail
 from wsaios.engines.invoke.durable.errors import origins, report_of
 from wsaios.engines.invoke.durable.stopping.catch_up import CatchUp
 from wsaios.engines.invoke.durable.stopping.missed_steps import MissedSteps
-from wsaios.kernel.stop_report import EMPTY_REPORT, StopReport
+from wsaios.kernel.functions.stop_report import EMPTY_REPORT, StopReport
 
 INTERRUPTED = StopReport(interrupted=("pay",), clean_up="interrupted")
 

@@ -1,7 +1,7 @@
 """Tasks for tests of what holds them in order."""
 
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, Options, Shard, Task
+from wsaios.kernel.tasks.task import Body, Options, Shard, Task
 
 SHARD = Shard(1, "", "default", "echo", 0, "")
 

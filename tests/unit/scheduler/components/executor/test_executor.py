@@ -1,9 +1,9 @@
 """Handlers and lanes that come, go elsewhere or change while tasks wait for them."""
 
 from tests.unit.scheduler.components.executor.tasks import SHARD, ready
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.policy import Ordering
-from wsaios.kernel.task import HandlerSpec, LaneSpec, Shard
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, Shard
 from wsaios.scheduler.components.executor.executor import Executor
 
 

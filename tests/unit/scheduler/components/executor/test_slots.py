@@ -4,8 +4,8 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from wsaios.kernel.limit import Limit, Rate
-from wsaios.kernel.task import CALLBACK_HANDLER, Effective, Options, Shard, effective
+from wsaios.kernel.tasks.limit import Limit, Rate
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, Effective, Options, Shard, effective
 from wsaios.scheduler.components.executor.limits import limiters
 from wsaios.scheduler.components.executor.ordering.timings import Timings
 from wsaios.scheduler.components.executor.slots import Slots

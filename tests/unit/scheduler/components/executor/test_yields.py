@@ -5,7 +5,7 @@ import pytest
 from tests.unit.scheduler.components.executor.tasks import ready
 from wsaios.kernel.policy import FairShare, Mlfq, Ordering
 from wsaios.kernel.states import State
-from wsaios.kernel.task import PRIORITY_CLASSES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
+from wsaios.kernel.tasks.task import PRIORITY_CLASSES, HandlerSpec, LaneKind, LaneSpec, Shard, Task, effective
 from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.preemption import YIELD_TIMEOUT_US

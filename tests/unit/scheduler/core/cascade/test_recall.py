@@ -6,7 +6,7 @@ from statistics import mean
 
 import pytest
 
-from wsaios.kernel.classifier import Prediction
+from wsaios.kernel.batches.classifier import Prediction
 from wsaios.scheduler.core.cascade.recall import Recall
 from wsaios.scheduler.core.cascade.sampling import count_to_keep
 from wsaios.scheduler.core.cascade.training import Training

@@ -1,6 +1,6 @@
 """The rules that decide whether a classifier pays for itself."""
 
-from wsaios.kernel.classifier import Prediction
+from wsaios.kernel.batches.classifier import Prediction
 from wsaios.scheduler.core.cascade.recall import Recall
 from wsaios.scheduler.core.cascade.training import Training
 

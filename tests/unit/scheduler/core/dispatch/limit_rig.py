@@ -3,7 +3,6 @@
 from typing import Any
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import Limit, LimitView, amounts
 from wsaios.kernel.ports.engine import (
     Delayed,
     Ended,
@@ -11,7 +10,8 @@ from wsaios.kernel.ports.engine import (
     Work,
 )
 from wsaios.kernel.ports.events import Reported, SetLimits
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import Limit, LimitView, amounts
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
 

@@ -4,11 +4,11 @@ from collections import Counter
 
 from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.definitions.batch_definitions import with_definition
-from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.batches.batch_definition import stop_of
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, StageRows
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
 
 SLOTS = 4
 CALL_US = 100_000

@@ -3,11 +3,11 @@
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import Limit, amounts
 from wsaios.kernel.ports.engine import Returned
 from wsaios.kernel.ports.events import Act, LaneRegistered, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import Limit, amounts
+from wsaios.kernel.tasks.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.service.inspection.explain import missing_handlers_and_lanes, missing_resources
 
 

@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import amounts
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict
 from wsaios.kernel.ports.events import Reported
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import amounts
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 
 HANDLERS = ("a", "b", "c")

@@ -4,14 +4,14 @@ import pytest
 from msgspec.structs import replace
 
 from tests.unit.scheduler.core.dispatch.model_job import CALL_US, MODEL, SLOTS, Job
-from wsaios.kernel.batch_definition import Stop
+from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.ids import IdRange
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import Reported
-from wsaios.kernel.retry import OVERLOADS_AN_ATTEMPT
-from wsaios.kernel.task import NewTask, Options
-from wsaios.scheduler.core.dispatch.breakers import ACCOUNT_PROBES, OPENING_FAILURES
-from wsaios.scheduler.core.dispatch.first_rows import FIRST_ROWS
+from wsaios.kernel.tasks.retry import OVERLOADS_AN_ATTEMPT
+from wsaios.kernel.tasks.task import NewTask, Options
+from wsaios.scheduler.core.dispatch.outages.breakers import ACCOUNT_PROBES, OPENING_FAILURES
+from wsaios.scheduler.core.dispatch.outages.first_rows import FIRST_ROWS
 
 FAULTS = pytest.mark.parametrize("cause", [Cause.OUTAGE, Cause.ACCOUNT], ids=["outage", "account"])
 

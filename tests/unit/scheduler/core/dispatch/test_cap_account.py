@@ -2,8 +2,8 @@
 
 import pytest
 
-from wsaios.kernel.usage import NOTHING, Cap, Spend
-from wsaios.scheduler.core.dispatch.cap_account import CapAccount
+from wsaios.kernel.costs.usage import NOTHING, Cap, Spend
+from wsaios.scheduler.core.dispatch.spending.cap_account import CapAccount
 
 pytestmark = pytest.mark.parametrize("unit", ["tokens", "nanocost"])
 

@@ -6,13 +6,13 @@ from random import Random
 import pytest
 
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
-from wsaios.config.prices import Price
+from wsaios.config.sections.prices import Price
+from wsaios.kernel.costs.usage import DAY_US, NOTHING, Cap, Spend
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
 from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported, SetQuotas
-from wsaios.kernel.task import HandlerSpec, NewTask
-from wsaios.kernel.usage import DAY_US, NOTHING, Cap, Spend
-from wsaios.scheduler.core.dispatch.cap_account import FIRST_CALLS
-from wsaios.scheduler.core.dispatch.caps import SILENT_ROWS
+from wsaios.kernel.tasks.task import HandlerSpec, NewTask
+from wsaios.scheduler.core.dispatch.spending.cap_account import FIRST_CALLS
+from wsaios.scheduler.core.dispatch.spending.caps import SILENT_ROWS
 
 
 class Paying(Job):

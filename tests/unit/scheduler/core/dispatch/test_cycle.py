@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import Learn, Limit, Rate
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Prefetch, Returned, Verdict, WorkerLost
 from wsaios.kernel.ports.events import Act, Hold, Reported, Scope, SetLimits
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options, Processes
+from wsaios.kernel.tasks.limit import Learn, Limit, Rate
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options, Processes
 
 SHORT = Prefetch("process", "short", 8)
 

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.unit.scheduler.core.dispatch.limit_rig import after, end, rig, task, tell, why
-from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.ports.engine import Verdict
 from wsaios.kernel.ports.events import SetLimits
+from wsaios.kernel.tasks.limit import Limit, Rate
 
 pytestmark = pytest.mark.parametrize("rate", [Rate(1, 1.0), Rate(1, 1.0, burst=1)])
 

@@ -7,11 +7,11 @@ from random import Random
 import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
-from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Reorder, Reported, SetLimits, Submit
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import Limit, Rate
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 
 SPECS = (
     LaneSpec("default", 100),

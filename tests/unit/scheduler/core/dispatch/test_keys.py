@@ -5,10 +5,10 @@ from collections import Counter
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import amounts
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Act, OpenBatch, Reported, RestrictToWork, Scope, SealBatch, StageRows
-from wsaios.kernel.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import amounts
+from wsaios.kernel.tasks.task import Batch, Effective, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
 
 

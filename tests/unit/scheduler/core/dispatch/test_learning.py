@@ -4,12 +4,12 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.limit_rig import task, view
 from tests.unit.scheduler.rig import Rig
-from wsaios.config.models import ModelConfig
+from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.serving.online_share import online_calls
-from wsaios.kernel.limit import Learn, Limit
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Reported
-from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec
+from wsaios.kernel.tasks.limit import Learn, Limit
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, LaneSpec
 
 LIMIT = "handler:chat"
 ROW = task("chat", priority=-50)

@@ -6,7 +6,6 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.limit_rig import SPECS, end, rig, task, view, why
 from tests.unit.scheduler.rig import NOW_US, Rig
-from wsaios.kernel.limit import Learn, Limit, Rate, amounts
 from wsaios.kernel.ports.engine import (
     AttemptRef,
     Ended,
@@ -18,9 +17,10 @@ from wsaios.kernel.ports.engine import (
     WorkerLost,
 )
 from wsaios.kernel.ports.events import Act, OpenBatch, Reported, Scope, SealBatch, SetLimits, StageRows
-from wsaios.kernel.stage import Stage
 from wsaios.kernel.states import State
-from wsaios.kernel.task import CALLBACK_HANDLER, Batch, Failure, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import Learn, Limit, Rate, amounts
+from wsaios.kernel.tasks.stage import Stage
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, Batch, Failure, HandlerSpec, LaneSpec, NewTask, Options
 
 
 def running(made: Rig) -> Counter[str]:

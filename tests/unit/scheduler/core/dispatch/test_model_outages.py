@@ -4,11 +4,11 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, SLOTS, Job
 from tests.unit.scheduler.rig import NOW_US
-from wsaios.kernel.accounts import Lineage
+from wsaios.kernel.costs.accounts import Lineage
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import Act, Reported, Scope
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 
 TIMEOUT_S = 1000
 FAULTS = pytest.mark.parametrize("cause", [Cause.OUTAGE, Cause.OVERLOAD, Cause.ACCOUNT], ids=lambda cause: cause.name)

@@ -3,11 +3,11 @@
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import Limit, Rate, amounts
 from wsaios.kernel.policy import Deadline, FairShare, Mlfq, Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Resumed, SlotReleased, Verdict, Yielded
 from wsaios.kernel.ports.events import Act, HandlerRegistered, LaneRegistered, Reorder, Reported, Scope, SetLimits, Verb
-from wsaios.kernel.task import Failure, HandlerSpec, LaneKind, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import Limit, Rate, amounts
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, LaneKind, LaneSpec, NewTask, Options
 
 ECHO = HandlerSpec("echo", "default")
 HANDLERS = HandlerSpec("long", "default", preemptible=True), ECHO

@@ -5,8 +5,8 @@ import pytest
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, SLOTS, Job
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.events import Reported
-from wsaios.kernel.task import Options
-from wsaios.scheduler.core.dispatch.probes import PROBE_AFTER_ROWS
+from wsaios.kernel.tasks.task import Options
+from wsaios.scheduler.core.dispatch.outages.probes import PROBE_AFTER_ROWS
 
 
 def fails_after(job, calls):

@@ -5,13 +5,13 @@ from random import Random
 import pytest
 
 from tests.unit.scheduler.core.dispatch.model_job import Job
-from wsaios.kernel import provider_batch as pb
-from wsaios.kernel.limit import REQUESTS, TASKS, Limit, Rate
+from wsaios.kernel.costs.usage import Cap, Spend
 from wsaios.kernel.ports.engine import Ended, Returned, Verdict
 from wsaios.kernel.ports.events import ActOnJob, HandlerRegistered, Reported, RequeueRunning, SetQuotas
 from wsaios.kernel.ports.job_actions import Admission, AdoptRows, OpenJob, RowSize, UpdateJob, WantRows
-from wsaios.kernel.task import HandlerSpec, ModelSpec, NewTask
-from wsaios.kernel.usage import Cap, Spend
+from wsaios.kernel.providers import provider_batch as pb
+from wsaios.kernel.tasks.limit import REQUESTS, TASKS, Limit, Rate
+from wsaios.kernel.tasks.task import HandlerSpec, ModelSpec, NewTask
 
 HANDLER = "model/chat"
 HOUR_S = 3600

@@ -4,14 +4,14 @@ import pytest
 
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import MILLION, Limit
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.kernel.ports.engine import AttemptRef, Ended, SlotReleased, Verdict, Yielded
 from wsaios.kernel.ports.events import Act, Hold, Reorder, Reported, Scope, SetLimits
 from wsaios.kernel.ports.ledger import TaskView
-from wsaios.kernel.retry import POISON_LOSSES, SUSPECT_DEATHS
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import MILLION, Limit
+from wsaios.kernel.tasks.retry import POISON_LOSSES, SUSPECT_DEATHS
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.core.dispatch.quarantine import TRIAL_US
 from wsaios.scheduler.service.inspection.explain import parked
 

@@ -9,11 +9,11 @@ import msgspec
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import MILLION, Learn, Limit, Rate
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Report, Verdict, Work, Yielded
 from wsaios.kernel.ports.events import Reported, SetLimits
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import MILLION, Learn, Limit, Rate
+from wsaios.kernel.tasks.task import Failure, HandlerSpec, LaneSpec, NewTask, Options
 
 LANES = LaneSpec("processes", 2, "process"), LaneSpec("calls", 2), LaneSpec("kept", 2, reserved={"interactive": 1})
 HANDLERS = (

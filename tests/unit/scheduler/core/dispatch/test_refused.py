@@ -4,9 +4,9 @@ import pytest
 
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ports.engine import Verdict
-from wsaios.kernel.retry import MAX_REFUSED_WAIT_S, REFUSALS_PER_ATTEMPT
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask, Options
+from wsaios.kernel.tasks.retry import MAX_REFUSED_WAIT_S, REFUSALS_PER_ATTEMPT
+from wsaios.kernel.tasks.task import NewTask, Options
 
 
 def test_a_refusal_costs_no_attempt_and_one_that_never_ends_does_end() -> None:

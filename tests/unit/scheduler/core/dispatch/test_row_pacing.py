@@ -6,13 +6,13 @@ import pytest
 
 from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.definitions.batch_definitions import with_definition
-from wsaios.kernel.durable import StepWait
-from wsaios.kernel.limit import Limit
+from wsaios.kernel.functions.durable import StepWait
 from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
 from wsaios.kernel.ports.events import ExpectModelCalls, OpenBatch, Reported, SealBatch, StageRows
-from wsaios.kernel.stage import Stage
-from wsaios.kernel.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.limit import Limit
+from wsaios.kernel.tasks.stage import Stage
+from wsaios.kernel.tasks.task import Batch, BatchState, Failure, HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.core.dispatch.row_pacing import FIRST_LIMIT, ROWS_PER_STALL, STALL_US
 
 CHAT = "model/chat"

@@ -6,10 +6,11 @@ Every row uses 100 tokens, which cost 0.1.
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.config.prices import Price
+from wsaios.config.sections.prices import Price
 from wsaios.definitions.batch_definitions import with_definition
-from wsaios.kernel.accounts import Lineage, put_lineage
-from wsaios.kernel.batch_definition import stop_of
+from wsaios.kernel.batches.batch_definition import stop_of
+from wsaios.kernel.costs.accounts import Lineage, put_lineage
+from wsaios.kernel.costs.usage import Cap, Spend
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import (
@@ -24,9 +25,8 @@ from wsaios.kernel.ports.events import (
     StageRows,
 )
 from wsaios.kernel.ports.job_actions import OpenJob, RowSize, WantRows
-from wsaios.kernel.provider_batch import Job
-from wsaios.kernel.task import Batch, BatchState, HandlerSpec, LaneSpec, ModelSpec, NewTask
-from wsaios.kernel.usage import Cap, Spend
+from wsaios.kernel.providers.provider_batch import Job
+from wsaios.kernel.tasks.task import Batch, BatchState, HandlerSpec, LaneSpec, ModelSpec, NewTask
 
 MODEL = "model/chat"
 ROW = Spend(1, 10, 90, 100, 100_000_000)

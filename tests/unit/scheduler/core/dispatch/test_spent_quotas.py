@@ -3,11 +3,11 @@
 import pytest
 
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
+from wsaios.kernel.costs.usage import DAY_US, Cap, Spend
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Reported, SetQuotas
-from wsaios.kernel.task import NewTask
-from wsaios.kernel.usage import DAY_US, Cap, Spend
-from wsaios.scheduler.core.dispatch.spent_quotas import spent_quotas_in, spent_quotas_query
+from wsaios.kernel.tasks.task import NewTask
+from wsaios.scheduler.core.dispatch.spending.spent_quotas import spent_quotas_in, spent_quotas_query
 
 DAILY = {"*": Cap(200, None, "day")}
 

@@ -5,11 +5,11 @@ import pytest
 from tests.unit.scheduler.core.dispatch.customers import Customers
 from tests.unit.scheduler.core.dispatch.model_job import MODEL
 from tests.unit.scheduler.rig import Rig
+from wsaios.kernel.costs.usage import BILLION, DAY_US, Cap, Spend
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import StoreQuota, Submit
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
-from wsaios.kernel.usage import BILLION, DAY_US, Cap, Spend
-from wsaios.scheduler.core.dispatch.cap_account import FIRST_CALLS
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.scheduler.core.dispatch.spending.cap_account import FIRST_CALLS
 
 
 @pytest.mark.parametrize("quota", [{"cost": 2}, {"tokens": 200}])

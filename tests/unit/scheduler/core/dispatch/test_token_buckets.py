@@ -9,7 +9,7 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.definitions.limits import given
 from wsaios.kernel.ports.engine import ProgressReport, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope, SetLimits
-from wsaios.kernel.task import HandlerSpec, LaneSpec
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec
 
 
 def under(rate: str) -> Rig:

@@ -5,7 +5,7 @@ import pytest
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ports.engine import Returned
 from wsaios.kernel.ports.events import LaneRegistered, Reported
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.service.inspection.explain import missing_handlers_and_lanes
 
 LANE = LaneSpec("default", 500)

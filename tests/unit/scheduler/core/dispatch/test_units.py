@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from tests.unit.scheduler.core.dispatch.limit_rig import SPECS, end, rig, task, view
-from wsaios.kernel.limit import Learn, Limit, Rate
 from wsaios.kernel.ports.engine import Returned, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.limit import Learn, Limit, Rate
+from wsaios.kernel.tasks.task import HandlerSpec
 
 
 @pytest.mark.parametrize(

@@ -5,11 +5,11 @@ from unittest.mock import patch
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import MILLION, Limit, Rate
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Act, HandlerRegistered, Reorder, Reported, Scope, SetLimits
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import MILLION, Limit, Rate
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
 S = 1_000_000

@@ -8,7 +8,7 @@ from tests.unit.scheduler.rig import NOW_US, Rig
 from wsaios.kernel.ports.engine import Ended, ProgressReport, Verdict
 from wsaios.kernel.ports.events import AbortBatch, Act, OpenBatch, Reported, Scope, SealBatch, StageRows, Verb
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.task import Batch, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.components.executor import ready_index
 from wsaios.scheduler.core.dispatch import shard_cleanup
 

@@ -3,11 +3,11 @@
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.durable import StepWait
+from wsaios.kernel.functions.durable import StepWait
 from wsaios.kernel.ports.durable_events import Suspend, WatchStep
 from wsaios.kernel.ports.engine import ProgressReport
 from wsaios.kernel.ports.events import Act, Reported, Scope
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 from wsaios.scheduler.core.state import progress_notes
 
 NOTE = (0.8, "8 of 10")

@@ -6,7 +6,7 @@ from wsaios.kernel.ids import SEQUENCE_BITS, SLOTS
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Act, AdmitBatch, AdmitTasks, OpenBatch, Reported, Scope, SealBatch, StageRows
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import Batch, BatchState, LaneSpec, NewTask
 
 
 def test_a_batch_that_ended_while_it_was_paused_starts_again_when_it_is_replayed() -> None:

@@ -6,7 +6,7 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ports.engine import Verdict
 from wsaios.kernel.ports.events import Act, AdmitTasks, Scope, Submit
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 
 @pytest.mark.parametrize("by_client", [False, True])

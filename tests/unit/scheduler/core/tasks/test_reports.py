@@ -4,7 +4,7 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.states import State
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 
 
 def test_an_attempt_that_timed_out_leaves_neither_its_result_nor_its_thinking():

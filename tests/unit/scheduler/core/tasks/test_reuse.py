@@ -4,9 +4,11 @@ import msgspec
 import pytest
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.accounts import Lineage, put_lineage
-from wsaios.kernel.answer_index import Origin
-from wsaios.kernel.batch_definition import BatchDefinition, put_definition, stop_of
+from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.batches.batch_definition import BatchDefinition, put_definition, stop_of
+from wsaios.kernel.batches.reuse import Endpoint, Serving
+from wsaios.kernel.costs.accounts import Lineage, put_lineage
+from wsaios.kernel.costs.usage import Spend
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import (
@@ -19,10 +21,8 @@ from wsaios.kernel.ports.events import (
     SealBatch,
     StageRows,
 )
-from wsaios.kernel.reuse import Endpoint, Serving
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, BatchState, HandlerSpec, LaneSpec, NewTask
-from wsaios.kernel.usage import Spend
+from wsaios.kernel.tasks.task import Batch, BatchState, HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.service.reuse.index import find_rows
 
 MODEL = "model/chat"

@@ -3,10 +3,10 @@
 import pytest
 
 from tests.unit.scheduler.core.row_calls import MODEL, RowCalls
-from wsaios.kernel.durable import STEPS, decode_step, encode_step, step_key
+from wsaios.kernel.functions.durable import STEPS, decode_step, encode_step, step_key
 from wsaios.kernel.ports.events import LookedUp, WriteRecords
 from wsaios.kernel.ports.ledger import RecordsByKey
-from wsaios.kernel.record import RecordChange
+from wsaios.kernel.storage.record import RecordChange
 
 
 @pytest.fixture

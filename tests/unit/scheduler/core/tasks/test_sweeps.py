@@ -18,7 +18,7 @@ from wsaios.kernel.ports.events import (
     Verb,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Batch, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import Batch, LaneSpec, NewTask
 
 ROWS = 2500
 ALL = Scope("all")

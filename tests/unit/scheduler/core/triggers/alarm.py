@@ -16,10 +16,19 @@ from wsaios.kernel.policy import Ordering
 from wsaios.kernel.ports.components import Changes, CoreComponents, by_component, load
 from wsaios.kernel.ports.events import ActOnTrigger, Emit, Publish, PutTrigger, QueryTriggers, StartRun
 from wsaios.kernel.ports.ledger import StepsOf
-from wsaios.kernel.run import WHOLE, NewRun, Run, StoredDefinition
 from wsaios.kernel.states import State
-from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.kernel.trigger import Overlap, Start, StartTask, TriggerParsers, TriggerSpec, TriggerVerb, TriggerView, When
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec
+from wsaios.kernel.workflows.run import WHOLE, NewRun, Run, StoredDefinition
+from wsaios.kernel.workflows.trigger import (
+    Overlap,
+    Start,
+    StartTask,
+    TriggerParsers,
+    TriggerSpec,
+    TriggerVerb,
+    TriggerView,
+    When,
+)
 from wsaios.scheduler.components.goals import GoalQueue
 from wsaios.scheduler.components.optimizer import ParamOptimizer
 from wsaios.scheduler.components.relations import RelationStore

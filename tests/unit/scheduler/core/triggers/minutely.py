@@ -1,7 +1,7 @@
 """A schedule that is due every minute, and its times."""
 
 from tests.unit.scheduler.rig import NOW_US
-from wsaios.kernel.trigger import OnCron
+from wsaios.kernel.workflows.trigger import OnCron
 
 MINUTE_US = 60_000_000
 MINUTELY = OnCron("* * * * *", catch_up="all")

@@ -7,7 +7,7 @@ from wsaios import Workflow
 from wsaios.definitions.triggers.cron import Cron
 from wsaios.definitions.triggers.periods import times_in
 from wsaios.kernel.ports.events import QueryTriggers, QueueBackfill
-from wsaios.kernel.trigger import OnCron, StartBatch, StartTask, StartWorkflow
+from wsaios.kernel.workflows.trigger import OnCron, StartBatch, StartTask, StartWorkflow
 
 DAY_US = 86_400_000_000
 NIGHTLY = OnCron("0 2 * * *")

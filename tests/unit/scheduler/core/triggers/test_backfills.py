@@ -12,7 +12,7 @@ from wsaios.definitions.triggers.cron import Cron
 from wsaios.definitions.triggers.periods import time_text, times_in
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import DropBackfill
-from wsaios.kernel.trigger import OnCron, Overlap, StartTask, StartWorkflow
+from wsaios.kernel.workflows.trigger import OnCron, Overlap, StartTask, StartWorkflow
 
 
 @pytest.mark.parametrize("overlap", get_args(Overlap))

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.ports.engine import Verdict
 from wsaios.kernel.ports.events import Act, Scope, Signal
-from wsaios.kernel.run import EARLY, Run, RunState
+from wsaios.kernel.workflows.run import EARLY, Run, RunState
 from wsaios.scheduler.core.workflows import event_waits
 from wsaios.scheduler.core.workflows.live_run import ResultCache
 from wsaios.sdk.workflows import Workflow

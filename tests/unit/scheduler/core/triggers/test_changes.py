@@ -1,7 +1,7 @@
 """Triggers that fire when a value of the state changes."""
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
-from wsaios.kernel.trigger import OnChange, StartTask
+from wsaios.kernel.workflows.trigger import OnChange, StartTask
 
 
 def told(alarm: Alarm) -> list[tuple[object, object, object]]:

@@ -6,8 +6,8 @@ import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.ports.events import Act, Emit, Scope, Signal
-from wsaios.kernel.run import RunState
-from wsaios.kernel.trigger import OnEvent
+from wsaios.kernel.workflows.run import RunState
+from wsaios.kernel.workflows.trigger import OnEvent
 from wsaios.scheduler.core.workflows import event_waits as waiting
 from wsaios.scheduler.core.workflows import runs
 from wsaios.scheduler.core.workflows.live_run import ResultCache

@@ -9,8 +9,8 @@ from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.expression import Expression
 from wsaios.kernel.ports.events import Emit, Signal
-from wsaios.kernel.run import EARLY
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
+from wsaios.kernel.workflows.run import EARLY
 from wsaios.scheduler.expressions.cel import Cel
 from wsaios.sdk.workflows import Workflow
 

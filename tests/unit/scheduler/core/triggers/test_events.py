@@ -3,7 +3,7 @@
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import NOW_US
 from wsaios.kernel.ports.events import Emit
-from wsaios.kernel.trigger import EmittedEvent, OnEvent, StartTask
+from wsaios.kernel.workflows.trigger import EmittedEvent, OnEvent, StartTask
 
 PATH = StartTask("echo", {"path": "${ event.data.path }", "event": "${ event.name }"})
 

@@ -10,7 +10,7 @@ from tests.unit.scheduler.rig import NOW_US
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import Verdict
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.trigger import OnCron, StartTask
+from wsaios.kernel.workflows.trigger import OnCron, StartTask
 
 AT = StartTask("echo", {"at_us": "${trigger.at_us}"}, {"max_attempts": 99})
 MINUTE_US = 60_000_000

@@ -8,8 +8,8 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict
 from wsaios.kernel.ports.events import Act, Emit, Reported, Scope
-from wsaios.kernel.task import HandlerSpec, LaneSpec
-from wsaios.kernel.trigger import OnEvent, StartBatch, StartTask
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec
+from wsaios.kernel.workflows.trigger import OnEvent, StartBatch, StartTask
 from wsaios.scheduler.core.triggers import firing
 
 AT = StartTask("echo", {"at": "${ trigger.at_us }"})

@@ -12,7 +12,7 @@ from wsaios.cli.trigger.views import trigger_lines
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import Verdict
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.trigger import OnCron, StartTask, StartWorkflow
+from wsaios.kernel.workflows.trigger import OnCron, StartTask, StartWorkflow
 from wsaios.scheduler.service.attention.triggers import stored_triggers, trigger_items
 
 

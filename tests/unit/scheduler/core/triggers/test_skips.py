@@ -10,7 +10,7 @@ from tests.unit.scheduler.rig import NOW_US
 from wsaios import Workflow
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import Act, Scope
-from wsaios.kernel.trigger import OnCron, StartBatch, StartTask, StartWorkflow
+from wsaios.kernel.workflows.trigger import OnCron, StartBatch, StartTask, StartWorkflow
 
 STARTS = {
     "task": StartTask("echo", options={"delay_s": 1e6}),

@@ -11,7 +11,7 @@ from tests.unit.scheduler.rig import NOW_US
 from wsaios.definitions.triggers.cron import Cron
 from wsaios.definitions.triggers.due import due
 from wsaios.kernel.errors import UnknownTrigger
-from wsaios.kernel.trigger import CatchUp, OnCron, OnTime, StartBatch, StartTask, TriggerSpec
+from wsaios.kernel.workflows.trigger import CatchUp, OnCron, OnTime, StartBatch, StartTask, TriggerSpec
 
 MINUTE_US = 60_000_000
 HOUR_US = 60 * MINUTE_US

@@ -9,8 +9,8 @@ from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import Act, Emit, PutTrigger, Route, Scope
-from wsaios.kernel.run import Run, RunState
-from wsaios.kernel.trigger import OnChange, OnCron, OnEvent, OnTime, StartWorkflow, TriggerSpec
+from wsaios.kernel.workflows.run import Run, RunState
+from wsaios.kernel.workflows.trigger import OnChange, OnCron, OnEvent, OnTime, StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.triggers import firing
 from wsaios.scheduler.core.workflows import runs
 from wsaios.sdk.workflows import Workflow

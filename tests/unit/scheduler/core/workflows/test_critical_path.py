@@ -5,8 +5,8 @@ from wsaios import Workflow
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.kernel.policy import CriticalPath, Fcfs, Ordering
 from wsaios.kernel.ports.events import Reorder, StartRun
-from wsaios.kernel.run import NewRun
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
+from wsaios.kernel.workflows.run import NewRun
 
 HANDLERS = ("echo", "slow", "asks")
 SPECS: tuple[LaneSpec | HandlerSpec, ...] = (LaneSpec("default", 1), *(HandlerSpec(n, "default") for n in HANDLERS))

@@ -5,7 +5,7 @@ import pytest
 from tests.doubles.ledger import SimLedger
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.ports.ledger import Commit
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
 from wsaios.sdk.workflows import Workflow
 
 NUMBERS = list(range(500))

@@ -6,8 +6,8 @@ import pytest
 
 from tests.unit.scheduler.core.triggers.alarm import Alarm
 from wsaios.kernel.ports.events import Act, Scope, Signal, StartRun
-from wsaios.kernel.run import NewRun
-from wsaios.kernel.task import NewTask
+from wsaios.kernel.tasks.task import NewTask
+from wsaios.kernel.workflows.run import NewRun
 from wsaios.sdk.workflows import Workflow
 
 LOOK_UP_US = 100_000

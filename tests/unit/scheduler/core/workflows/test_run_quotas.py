@@ -7,7 +7,7 @@ import pytest
 
 from wsaios.kernel.errors import QuotaExceeded
 from wsaios.kernel.ports.quotas import TenantQuotas
-from wsaios.kernel.run import Run, RunState
+from wsaios.kernel.workflows.run import Run, RunState
 from wsaios.scheduler.core.workflows.run_quotas import NoRoom, RunQuotas
 
 

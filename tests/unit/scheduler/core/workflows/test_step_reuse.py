@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from wsaios.definitions.workflow.definition import Definition, Step
-from wsaios.kernel.batch_definition import BatchDefinition, definition_of
-from wsaios.kernel.cli_work import CommandOptions
+from wsaios.kernel.batches.batch_definition import BatchDefinition, definition_of
+from wsaios.kernel.storage.cli_work import CommandOptions
 from wsaios.scheduler.core.workflows.step_reuse import set_reuse, withheld_runs
 
 RERUN = CommandOptions(reuses=("earlier",))

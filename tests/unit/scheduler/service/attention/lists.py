@@ -7,8 +7,8 @@ import msgspec
 from tests.unit.scheduler.core.triggers.alarm import LANGUAGES
 from wsaios.kernel.ports.events import WriteRecords
 from wsaios.kernel.ports.workers import WorkerList
-from wsaios.kernel.record import RecordChange
-from wsaios.kernel.views import Overview
+from wsaios.kernel.reports.views import Overview
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.attention.service import AttentionService
 from wsaios.scheduler.service.inspection.inspect import Inspector

@@ -6,8 +6,8 @@ import pytest
 
 from tests.unit.scheduler.rig import Rig
 from tests.unit.scheduler.service.attention.lists import listed, reads_of, service_of, store
-from wsaios.kernel.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, cursor_after, recent_key
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, cursor_after, recent_key
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.requests import ListUnfinishedCleanUps
 from wsaios.scheduler.service.attention import clean_ups

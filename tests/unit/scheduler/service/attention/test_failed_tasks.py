@@ -6,16 +6,16 @@ from tests.unit.scheduler.core.dispatch.model_job import Job
 from tests.unit.scheduler.core.triggers.nightly import STARTS, Nightly
 from tests.unit.scheduler.rig import Rig
 from tests.unit.scheduler.service.attention.lists import listed
-from wsaios.kernel.accounts import Lineage
-from wsaios.kernel.durable import CleanUp, Durable, step_key
-from wsaios.kernel.failed_tasks import component_of
+from wsaios.kernel.costs.accounts import Lineage
+from wsaios.kernel.costs.usage import DAY_US
+from wsaios.kernel.functions.durable import CleanUp, Durable, step_key
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope
 from wsaios.kernel.ports.ledger import FactsOf
-from wsaios.kernel.task import Failure, Flag, HandlerSpec, NewTask, Options
-from wsaios.kernel.trigger import StartTask
-from wsaios.kernel.usage import DAY_US
+from wsaios.kernel.tasks.failed_tasks import component_of
+from wsaios.kernel.tasks.task import Failure, Flag, HandlerSpec, NewTask, Options
+from wsaios.kernel.workflows.trigger import StartTask
 
 HOUR_US = DAY_US // 24
 

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from wsaios.kernel.accounts import Lineage
-from wsaios.kernel.durable import Durable, ParentStep, step_key
+from wsaios.kernel.costs.accounts import Lineage
+from wsaios.kernel.functions.durable import Durable, ParentStep, step_key
 from wsaios.kernel.ids import encode
-from wsaios.kernel.order_keys import Turn
 from wsaios.kernel.ports.ledger import ById, QueryResult
-from wsaios.kernel.record import Record
-from wsaios.kernel.task import Body
+from wsaios.kernel.storage.record import Record
+from wsaios.kernel.tasks.order_keys import Turn
+from wsaios.kernel.tasks.task import Body
 from wsaios.scheduler.service.attention import order_cycles as module
 from wsaios.scheduler.service.attention.order_cycles import KeyWait, has_order_keys, order_cycles
 

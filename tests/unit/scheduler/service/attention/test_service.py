@@ -9,11 +9,11 @@ from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.rig import Rig
 from tests.unit.scheduler.service.attention.lists import clock_of, listed, overview, reads_of, service_of, store
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.monitoring.sources import SOURCE_PROBLEMS, SourceProblem
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Act, PutTrigger, Reported, Scope
-from wsaios.kernel.sources import SOURCE_PROBLEMS, SourceProblem
-from wsaios.kernel.task import Failure, NewTask
-from wsaios.kernel.trigger import OnCron, StartWorkflow, TriggerSpec
+from wsaios.kernel.tasks.task import Failure, NewTask
+from wsaios.kernel.workflows.trigger import OnCron, StartWorkflow, TriggerSpec
 from wsaios.scheduler.service.attention import service
 from wsaios.scheduler.service.attention.order_cycles import KeyWait
 from wsaios.scheduler.service.attention.service import AttentionService

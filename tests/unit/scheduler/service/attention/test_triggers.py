@@ -6,7 +6,7 @@ from tests.unit.scheduler.core.triggers.alarm import Alarm
 from tests.unit.scheduler.core.triggers.nightly import DAY_US, NIGHTLY, STARTS, Nightly
 from tests.unit.scheduler.service.attention.lists import listed
 from wsaios.kernel.ports.engine import Verdict
-from wsaios.kernel.trigger import TRIGGER_STATES, OnCron, Skipping, StartTask, StartWorkflow
+from wsaios.kernel.workflows.trigger import TRIGGER_STATES, OnCron, Skipping, StartTask, StartWorkflow
 from wsaios.scheduler.core.triggers.registry import SPECS
 
 

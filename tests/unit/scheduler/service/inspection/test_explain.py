@@ -4,12 +4,12 @@ import pytest
 
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.ids import encode
-from wsaios.kernel.limit import amounts
 from wsaios.kernel.ports.engine import Ended, Prefetch, Verdict, Yielded
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.ports.ledger import LAST, TaskView
-from wsaios.kernel.stage import Stage
-from wsaios.kernel.task import PRIORITY_CLASSES, HandlerSpec, LaneSpec, NewTask, Options
+from wsaios.kernel.tasks.limit import amounts
+from wsaios.kernel.tasks.stage import Stage
+from wsaios.kernel.tasks.task import PRIORITY_CLASSES, HandlerSpec, LaneSpec, NewTask, Options
 from wsaios.scheduler.service.inspection.explain import parked
 from wsaios.scheduler.service.inspection.explain_start import meets_deadline, starts_in_s
 

@@ -7,12 +7,12 @@ import pytest
 
 from tests.doubles.clock import SimClock
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.limit import Limit, Rate
 from wsaios.kernel.policy import FairShare, Ordering
 from wsaios.kernel.ports.engine import Ended, Report, Verdict
 from wsaios.kernel.ports.events import Reorder, Reported, SetLimits
-from wsaios.kernel.task import HandlerSpec, LaneSpec, NewTask
-from wsaios.kernel.views import Why
+from wsaios.kernel.reports.views import Why
+from wsaios.kernel.tasks.limit import Limit, Rate
+from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
 from wsaios.scheduler.components.executor import ready_index
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import msgspec
 
-from wsaios.kernel.usage import NOTHING, Subtotal
+from wsaios.kernel.costs.usage import NOTHING, Subtotal
 from wsaios.scheduler.requests import GetUsage
 from wsaios.scheduler.service.inspection.usage import usage_rows
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.scheduler.service.reuse.digests import ModelScope, fingerprint_with, is_valid_under, request_of
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.doubles.ledger import SimLedger
-from wsaios.kernel.answer_index import Completion, IndexEntry
+from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.scheduler.service.reuse.digests import ModelScope, request_of
 from wsaios.scheduler.service.reuse.index import offers_among
 from wsaios.scheduler.service.reuse.origins import Origins

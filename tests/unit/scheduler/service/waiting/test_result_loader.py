@@ -9,7 +9,7 @@ import pytest
 from tests.doubles.ledger import SimLedger
 from tests.unit.scheduler.core.cores import NOW_US, ended, new_core, submitted
 from wsaios.kernel.errors import LedgerUnavailable, UnknownTask
-from wsaios.kernel.task import HandlerSpec
+from wsaios.kernel.tasks.task import HandlerSpec
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.commit_pipeline import CommitPipeline, PendingCommit
 from wsaios.scheduler.service.storage.async_reads import AsyncReads

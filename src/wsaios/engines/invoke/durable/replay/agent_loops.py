@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from wsaios.engines.invoke.durable.replay.loops import digest_of, loop_item
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 _NO_INPUTS: Final = digest_of((), "")
 """The hash of a run without a prompt. Releases up to 0.13.0 stored it for every run."""

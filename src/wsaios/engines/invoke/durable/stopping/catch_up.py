@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 
 class CatchUp:

@@ -8,8 +8,8 @@ from wsaios.engines.invoke.durable.connection import RunningCall
 from wsaios.engines.invoke.durable.errors import causes, origins
 from wsaios.engines.invoke.durable.stopping.missed_steps import MissedSteps
 from wsaios.engines.invoke.durable.stopping.stop_point import StopPoint
-from wsaios.kernel.durable import StepRecord
-from wsaios.kernel.stop_report import EMPTY_REPORT, CleanUpProgress, StopReport
+from wsaios.kernel.functions.durable import StepRecord
+from wsaios.kernel.functions.stop_report import EMPTY_REPORT, CleanUpProgress, StopReport
 
 
 class CleanUpWatch:

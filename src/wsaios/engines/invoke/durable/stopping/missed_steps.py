@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from itertools import accumulate
 from typing import Final
 
-from wsaios.kernel.durable import StepRecord
+from wsaios.kernel.functions.durable import StepRecord
 
 _MAX_NAMES: Final = 10
 

@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from wsaios.kernel.limit import Learn
+from wsaios.kernel.tasks.limit import Learn
 
 _PAUSE_US: Final = 1_000_000
 """The wait after a refusal that cannot cut the limit, if the service names no wait itself."""

@@ -16,9 +16,9 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final
 
-from wsaios.kernel.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
-from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import PRIORITY_CLASSES, Effective, HandlerSpec, Shard, Task
+from wsaios.kernel.tasks.limit import MANY, NEVER, REQUESTS, TASKS, LimitBlock
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import PRIORITY_CLASSES, Effective, HandlerSpec, Shard, Task
 from wsaios.scheduler.components.executor.limits.backfill import (
     RunUs,
     enough_for_both_us,

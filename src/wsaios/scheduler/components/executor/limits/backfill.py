@@ -7,8 +7,8 @@ the blocked task, and `options` those of the later one.
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from wsaios.kernel.limit import TASKS
-from wsaios.kernel.task import Effective
+from wsaios.kernel.tasks.limit import TASKS
+from wsaios.kernel.tasks.task import Effective
 from wsaios.scheduler.components.executor.limits.limiter import Limiter, LimitWait, cost_of
 from wsaios.scheduler.components.executor.reservation import Reservation
 

@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, default_reserve, millionths
-from wsaios.kernel.task import PRIORITY_CLASSES, Effective
+from wsaios.kernel.tasks.limit import MANY, MILLION, REQUESTS, TASKS, Limit, Rate, default_reserve, millionths
+from wsaios.kernel.tasks.task import PRIORITY_CLASSES, Effective
 from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.sliding_window import SlidingWindow, Used
 from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from wsaios.kernel.limit import EACH, MILLION, TASKS, Limit, LimitView, millionths
-from wsaios.kernel.task import CALLBACK_HANDLER, Shard
+from wsaios.kernel.tasks.limit import EACH, MILLION, TASKS, Limit, LimitView, millionths
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, Shard
 from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.limiter import Limiter, cost_of
 from wsaios.scheduler.components.executor.limits.usage import Usage

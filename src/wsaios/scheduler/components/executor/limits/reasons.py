@@ -1,8 +1,8 @@
 """Messages that explain why a limit blocks a task."""
 
-from wsaios.kernel.limit import MILLION, TASKS, TOO_MUCH, shown
-from wsaios.kernel.task import Effective
-from wsaios.kernel.views import about
+from wsaios.kernel.reports.views import about
+from wsaios.kernel.tasks.limit import MILLION, TASKS, TOO_MUCH, shown
+from wsaios.kernel.tasks.task import Effective
 from wsaios.scheduler.components.executor.limits.limiter import Limiter, cost_of
 from wsaios.scheduler.components.executor.limits.token_bucket import TokenBucket
 

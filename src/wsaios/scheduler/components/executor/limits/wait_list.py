@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterator, Mapping
 from math import log2
 from typing import NamedTuple
 
-from wsaios.kernel.parked import Parked
-from wsaios.kernel.task import Effective, Task
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Effective, Task
 from wsaios.scheduler.components.executor.limits.limiter import Limiter
 from wsaios.scheduler.components.executor.limits.limiters import Limiters
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow

@@ -7,7 +7,7 @@ slot time that it has been charged for. With fair sharing, the tenant with the l
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
-from wsaios.kernel.limit import MANY
+from wsaios.kernel.tasks.limit import MANY
 from wsaios.scheduler.components.executor.ordering.fair_share import Place, TenantQueue, TenantShares, passes
 from wsaios.scheduler.components.executor.ordering.heads import Head, Heads
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow

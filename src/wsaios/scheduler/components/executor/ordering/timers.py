@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from heapq import heapify, heappop, heappush, nsmallest
 from typing import Final
 
-from wsaios.kernel.task import Task
+from wsaios.kernel.tasks.task import Task
 
 LOW_WATER: Final = 512
 """With fewer tasks in memory, more are loaded from the ledger."""

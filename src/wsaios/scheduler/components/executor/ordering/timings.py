@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final
 
-from wsaios.kernel.task import CALLBACK_HANDLER, Shard
+from wsaios.kernel.tasks.task import CALLBACK_HANDLER, Shard
 from wsaios.scheduler.components.executor.ordering.lane_queue import LaneQueue
 
 _WEIGHT: Final = 0.1

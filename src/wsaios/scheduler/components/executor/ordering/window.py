@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard, Task
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Shard, Task
 
 _COMPACT_AFTER_ROWS: Final = 1024
 _BEFORE_ALL: Final = (-(1 << 63), 0)

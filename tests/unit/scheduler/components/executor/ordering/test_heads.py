@@ -4,9 +4,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from tests.unit.scheduler.components.executor.tasks import ready
-from wsaios.kernel.parked import Parked
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Shard
+from wsaios.kernel.tasks.parked import Parked
+from wsaios.kernel.tasks.task import Shard
 from wsaios.scheduler.components.executor.ordering.heads import Heads
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 

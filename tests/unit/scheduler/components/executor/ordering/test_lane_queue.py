@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from wsaios.kernel.policy import FairShare, Fcfs, Ordering
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Body, HandlerSpec, LaneSpec, Shard, Task, effective
+from wsaios.kernel.tasks.task import Body, HandlerSpec, LaneSpec, Shard, Task, effective
 from wsaios.scheduler.components.executor.executor import Executor
 
 LANE = "default"

@@ -7,7 +7,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from tests.unit.scheduler.components.executor.tasks import ready
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Flag, Task
+from wsaios.kernel.tasks.task import Flag, Task
 from wsaios.scheduler.components.executor.executor import due_of, expiry_of
 from wsaios.scheduler.components.executor.ordering import timers
 from wsaios.scheduler.components.executor.ordering.timers import TimerWindow

@@ -9,7 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from tests.unit.scheduler.components.executor.tasks import SHARD, place, ready
 from wsaios.kernel.states import State
-from wsaios.kernel.task import Options, Task
+from wsaios.kernel.tasks.task import Options, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 
 KEYS = st.integers(0, 5)

@@ -1,0 +1,1 @@
+"""Find and register the handlers and models that a batch calls."""

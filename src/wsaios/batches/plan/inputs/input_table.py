@@ -1,0 +1,221 @@
+"""Open the input of a batch with the columns that it needs, and check every row."""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from wsaios.batches.plan.calling.callee import Callee
+from wsaios.batches.plan.inputs.blank_rows import note_sent_blank_rows, skip_blank_rows
+from wsaios.batches.plan.inputs.brace_warnings import double_brace_warnings, system_warnings
+from wsaios.batches.plan.inputs.built_in_warnings import long_passage_warning
+from wsaios.batches.plan.inputs.documents import DocumentAttachments, document_use
+from wsaios.batches.plan.inputs.parts import check_parts, with_splitter
+from wsaios.batches.plan.inputs.scans import check_ocr, recognise_scans
+from wsaios.batches.plan.inputs.trial import plan_trial
+from wsaios.batches.plan.inputs.verbatim import plan_verbatim
+from wsaios.batches.plan.inputs.whole_file import advising_whole_file
+from wsaios.batches.plan.options.attachments import Attachments
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import InputRows, Supplied
+from wsaios.batches.rows.prompts import Prompts
+from wsaios.batches.rows.reader import (
+    CheckedInput,
+    RowAttachments,
+    RowSelection,
+    check,
+    text_column,
+    wanted_columns,
+)
+from wsaios.batches.rows.splitter import Splitter
+from wsaios.batches.rows.stored_parts import StoredSplit
+from wsaios.batches.rows.typed_cells import TypedCells
+from wsaios.batches.trial.trial import Trial
+from wsaios.definitions.batch_definitions import no_effect, stage_prompts
+from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.signatures.annotations import arguments_taken, row_type
+from wsaios.inference.serving.registry import Models
+from wsaios.kernel.message import option
+from wsaios.kernel.tasks.task import MODEL
+from wsaios.tables.files.documents import DocumentTable
+from wsaios.tables.files.file_set import FileSet
+from wsaios.tables.formats.mapping import ColumnMapping
+from wsaios.tables.output.nested import Part
+from wsaios.tables.progress import ReadingProgress
+from wsaios.tables.source import InputTable, Source
+
+LOCAL_DATES: Final = "local_dates"
+"""The topic under which a table's findings have its East Asian dates."""
+
+
+class OpenedInput(NamedTuple):
+    """An input whose rows are not yet checked. The `request` has the input's own id column, if there is one."""
+
+    request: BatchRequest
+    file: Source
+    table: InputTable
+    mapping: ColumnMapping
+    then_prompts: dict[str, str]
+    attachments: RowAttachments | None
+
+
+class CheckedRows(NamedTuple):
+    """What the check of every row has found. The attributes are those of `BatchPlan`."""
+
+    intake: RowSelection
+    checked: CheckedInput
+    trial: Trial | None
+    verbatim: tuple[Part, ...]
+    splitter: Splitter | None
+    split: StoredSplit | None
+
+
+def open_input(callee: Callee, file: Source, folder: Path, given: Supplied) -> OpenedInput:
+    """Open the input as a table of the columns that the handlers need."""
+    request = callee.request
+    prompts = callee.prompts
+    models = callee.registry.models
+    mapping = ColumnMapping(tuple(request.mapping.items()))
+    then_prompts = stage_prompts(request.then_prompt or (), request.then)
+    wanted = wanted_columns(
+        mapping, request.id_column, callee.required, callee.accepted, prompts, then_prompts.values()
+    )
+    request, wanted = _with_own_ids(request, file, wanted)
+    wanted = tuple(dict.fromkeys((*wanted, *request.attach)))
+    if isinstance(file, FileSet):
+        file.prepare_for(document_use(request, prompts, models.config.payloads.model_bytes))
+    only_wanted = _names_its_columns(callee) and not request.store_columns
+    table = file.table(request.reading, wanted, text_column(wanted, request.id_column), only_wanted=only_wanted)
+    check_ocr(request, table)
+    prompt_columns = wanted_columns(mapping, None, callee.required, callee.accepted, prompts)
+    # A handler may need a value in each of its columns, and a row cannot do without its id.
+    needed = [*(wanted if prompts is None else ()), *filter(None, [request.id_column])]
+    table.set_used_columns((*prompt_columns, *request.attach), needed)
+    attachments = given.attachments or _attachments(request, file, table, folder, models, prompt_columns)
+    return OpenedInput(request, file, table, mapping, then_prompts, attachments)
+
+
+def check_rows(
+    callee: Callee, opened: OpenedInput, given: Supplied, progress: ReadingProgress, on_note: Callable[[str], None]
+) -> CheckedRows:
+    """Read the whole input, draw its sample and check each row. The table's notes are shown also if it is refused."""
+    request = opened.request
+    file = opened.file
+    table = opened.table
+    models = callee.registry.models
+    schema = callee.schema
+    try:
+        intake, splitter = with_splitter(request, _selection(callee, opened), models, schema)
+        verbatim = plan_verbatim(request, intake, schema)
+        _load(request, table, progress, given)
+        table.note_changed_numbers(_prompt_columns(callee.prompts, opened))
+        with advising_whole_file(request, file, table, on_note, is_named=given.rows is None and given.registry is None):
+            trial = None
+            if file.size_bytes:
+                skip_blank_rows(request, table, intake, progress, given.blank_elsewhere)
+                trial = plan_trial(
+                    request, file, table, intake, schema, on_note, given.sample, progress=progress, splitter=splitter
+                )
+            recognise_scans(table, intake, given)
+            rows = check(lambda: table.reported_rows(progress), intake, table.findings) if file.size_bytes else 0
+        note_sent_blank_rows(table)
+        checked = CheckedInput(rows, table.digest)
+        split = None if splitter is None else check_parts(splitter, table, rows, schema, on_note)
+    finally:
+        for note in table.notes:
+            on_note(note)
+    if rows and (warning := long_passage_warning(request, callee.handler, splitter, table, models.config.models)):
+        on_note(warning)
+    for mistake in _placeholder_warnings(callee.prompts, opened):
+        on_note(mistake)
+    return CheckedRows(intake, checked, trial, verbatim, splitter, split)
+
+
+def _placeholder_warnings(prompts: Prompts | None, opened: OpenedInput) -> Iterator[str]:
+    columns = partial(opened.file.column_names, opened.table)
+    template = None if prompts is None else prompts.template
+    yield from double_brace_warnings(template, opened.then_prompts.values(), columns)
+    if prompts is not None:
+        yield from system_warnings(prompts.shared.get("system"), columns)
+
+
+def _prompt_columns(prompts: Prompts | None, opened: OpenedInput) -> tuple[str, ...]:
+    """Return the columns that go to a model in any stage. Those that only a function gets are not among them."""
+    mapping = ColumnMapping() if prompts is None else opened.mapping
+    return wanted_columns(mapping, None, frozenset(), None, prompts, opened.then_prompts.values())
+
+
+def _names_its_columns(callee: Callee) -> bool:
+    """Return whether a mapping, a template or the handler's signature names every column that a row sends."""
+    if callee.request.mapping:
+        return True
+    if callee.prompts is None:
+        return callee.accepted is not None
+    return callee.prompts.template is not None
+
+
+def _selection(callee: Callee, opened: OpenedInput) -> RowSelection:
+    request = opened.request
+    table = opened.table
+    is_model = request.model is not None
+    return RowSelection(
+        opened.file.name,
+        table.kind,
+        opened.mapping,
+        request.id_column,
+        request.limit,
+        callee.required,
+        callee.accepted,
+        callee.prompts,
+        table.decimal_comma,
+        None if is_model else _cells(callee.handler, spreadsheet=table.kind == "xlsx"),
+        opened.then_prompts,
+        opened.attachments,
+        callee.registry.models.config.payloads.model_bytes if is_model else None,
+    )
+
+
+def _load(request: BatchRequest, table: InputTable, progress: ReadingProgress, given: Supplied) -> None:
+    """Parse the input's documents or workbooks. Raises `InvalidInput` if `reread` cannot apply to the input."""
+    is_pandas = isinstance(given.rows, InputRows) and given.rows.widens_integers
+    if request.reread and not is_pandas and table.kinds.isdisjoint({"documents", "xlsx"}):
+        raise no_effect("reread", "applies only to documents, workbooks and pandas frames")
+    if isinstance(table, DocumentTable):
+        table.load(progress, request.limit, given.find_texts)
+    else:
+        table.load(progress)
+    if table.findings.local_dates:
+        # Release 0.7.0 gave only these batches another key, and keys stay.
+        is_in_key = request.reuse is not False and all(stage.startswith(MODEL) for stage in request.stages)
+        note = "cells with East Asian formats are read as dates and times"
+        table.findings.add(LOCAL_DATES, note, adjusts=is_in_key)
+
+
+def _with_own_ids(request: BatchRequest, file: Source, wanted: tuple[str, ...]) -> tuple[BatchRequest, tuple[str, ...]]:
+    """Add the column by which the input identifies its rows, if it has one and the request names none."""
+    column = None if request.id_column is not None else file.id_column(request.reading, wanted)
+    if column is None:
+        return request, wanted
+    return msgspec.structs.replace(request, id_column=column), (*wanted, column)
+
+
+def _attachments(
+    request: BatchRequest, file: Source, table: InputTable, folder: Path, models: Models, prompt_columns: Sequence[str]
+) -> Attachments | None:
+    if not request.attach:
+        return None
+    folders = file.attachment_folders(folder)
+    limit_bytes = models.config.payloads.model_bytes
+    if isinstance(table, DocumentTable) and table.attaches_files:
+        return DocumentAttachments(table, request.attach, folders, limit_bytes, prompt_columns)
+    if request.attach_scans:
+        remedy = "for a column of paths, use " + option("attach", "COLUMN")
+        raise no_effect("attach_scans", f"applies only to documents, and {file.name} is read as a table; " + remedy)
+    return Attachments(request.attach, file.name, folders, limit_bytes)
+
+
+def _cells(handler: Handler, *, spreadsheet: bool) -> TypedCells | None:
+    taken = arguments_taken(handler.function, handler.context, batched=handler.batched)
+    return TypedCells(taken, row_type(handler.function) if handler.batched else Any, spreadsheet=spreadsheet) or None

@@ -1,0 +1,164 @@
+"""The host of a batch when no long-lived scheduler owns the ledger: its own scheduler, or that of another command."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from wsaios.batches.hosts.driver import BatchListener, CommandHost, Host, Rows
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import Supplied
+from wsaios.batches.plan.planner import BatchPlan
+from wsaios.batches.sharing.leader import OwnerHost
+from wsaios.batches.sharing.ledger_sharing import LedgerSharing, is_other_workflow_command
+from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING, STEP_WORKER
+from wsaios.batches.sharing.run_claims import Claims
+from wsaios.batches.sharing.run_needs import Needs, needs_of
+from wsaios.bootstrap.settings import GRACE_S
+from wsaios.kernel.errors import LedgerOwned, WsaiosError
+from wsaios.kernel.message import option
+from wsaios.kernel.ports.events import Scope
+from wsaios.kernel.reports.batch_progress import BatchProgress
+from wsaios.kernel.tasks.task import MODEL, Batch
+from wsaios.ledger.leadership import Holder
+from wsaios.ledger.location import locate
+from wsaios.scheduler.requests import A, BatchLookUp, InterruptWork, Request, Responder
+from wsaios.transport.offline import OfflineAccess
+
+if TYPE_CHECKING:
+    from wsaios.batches.sharing.joined import JoinedHost
+
+_PAUSE_S: Final = 5.0
+_BESIDE_WORKFLOW: Final = (
+    "; a batch does not take the ledger from a workflow, because it would hold up the steps after an approval; "
+    "to run both at once, start `wsaios work` before them, or use another " + option("ledger")
+)
+
+
+class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
+    """Runs a plan on a ledger that it shares with other commands."""
+
+    _sharing_rules = "runs of the same model share its limits: trials go first, then the earlier run"
+
+    def __init__(self, url: str, grace_s: float = GRACE_S, supplied: Supplied | None = None) -> None:
+        super().__init__(url)
+        self._supplied = supplied or Supplied(writes_file=True)
+        self._grace_s = grace_s
+        self._location = locate(url)
+        self._claims: Claims | None = None
+        self._released: Batch | None = None
+
+    @property
+    def runs_here(self) -> bool:
+        """Whether this process has called the handlers."""
+        return isinstance(self._host, OwnerHost)
+
+    async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
+        """Return the request as it is. The run plans with its own handlers, whichever process then calls them."""
+        return request, self._supplied
+
+    async def start(self, plan: BatchPlan, who: str, listener: BatchListener) -> None:
+        """Begin to reach a scheduler. The first request waits for that, and raises its errors."""
+        self._plan = plan
+        self._who = who
+        self._listener = listener
+        if functions := ", ".join(name for name in plan.registry.specs if not name.startswith(MODEL)):
+            self._sharing_rules = (
+                f"that command's process runs {functions}, with its own variables and the modules that it has imported"
+            )
+        self._begin(plan.folder, listener.note, plan.warn)
+
+    async def finish(self) -> None:
+        """Wait for the calls of other runs that this process has begun."""
+        if isinstance(self._host, OwnerHost):
+            await self._host.finish_other_runs(self._listener.note)
+
+    async def interrupt(self, batch: int, note: Callable[[str], None]) -> None:  # noqa: ARG002  # the summary says it
+        """Pause the batch until the run is repeated. If that fails, it is left as after a crash."""
+        with suppress(WsaiosError, TimeoutError):
+            await asyncio.wait_for(self.ask(InterruptWork(Scope("batch", batch))), _PAUSE_S)
+
+    async def stop(self) -> None:
+        """Leave the scheduler, or stop it if it is this run's own."""
+        try:
+            await super().stop()
+        finally:
+            if self._claims is not None:
+                self._claims.release()
+
+    @asynccontextmanager
+    async def afterwards(self) -> AsyncIterator[Responder]:
+        """Yield a reader of what the ledger has stored, which may be less than a scheduler had in memory."""
+        access = OfflineAccess(self._address(), self._location.name, lambda: self.url)
+        try:
+            yield access.reader()
+        finally:
+            await access.close()
+
+    async def ask(self, request: Request[A], /) -> A:
+        """Return the answer to a request."""
+        return await self._repeated(lambda host: host.ask(request))
+
+    async def checked(self, plan: BatchPlan, listener: BatchListener, wait_s: float | None) -> BatchPlan:
+        """Return the plan whose rows are submitted."""
+        return await self._repeated(lambda host: host.checked(plan, listener, wait_s))
+
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
+        """Accept the batch once, even if the owner changes meanwhile."""
+        before = await self.ask(BatchLookUp(key))
+        is_first = True
+
+        async def submit_once(host: Host) -> Batch:
+            nonlocal is_first
+            stored = None if is_first else await host.ask(BatchLookUp(key))
+            is_first = False
+            if stored is not None and (before is None or stored.batch.id != before.batch.id):
+                return stored.batch
+            return await host.submit(handler, rows, options, key, meta | {"of_command": True})
+
+        return await self._repeated(submit_once)
+
+    async def release(self, batch: Batch, listener: BatchListener) -> None:
+        """Let the rows of the batch start, on this scheduler and on any that follows it."""
+        await self._repeated(lambda host: host.release(batch, listener))
+        self._released = batch
+
+    async def wait(self, batch: Batch) -> None:
+        """Wait until every row of the batch has finished."""
+        await self._repeated(lambda host: host.wait(batch))
+
+    async def final_progress(self, batch: Batch) -> BatchProgress:
+        """Return the progress of a batch that has finished."""
+        return await self._repeated(lambda host: host.final_progress(batch))
+
+    async def _connect(self) -> "OwnerHost | JoinedHost":
+        if self._claims is None and (path := self._location.path) is not None:
+            self._claims = Claims(self._location.name, path, self._who)
+            await self._claims.acquire(self._plan, self._wait_for)
+        return await super()._connect()
+
+    def _shares_with(self, holder: Holder) -> bool:
+        return self._may_share and (holder.is_run or is_other_workflow_command(holder))
+
+    def _tries_again(self, holder: Holder | None) -> bool:
+        if holder is not None:
+            return self._shares_with(holder)
+        return self._may_share and not self._location.remote
+
+    def _goes_after(self) -> list[str]:
+        return [NEXT_OWNER, STEP_WORKER, RETURNING] if self._released is None else [NEXT_OWNER, STEP_WORKER]
+
+    async def _cannot_join(self, holder: Holder, owned: LedgerOwned, reason: str) -> None:
+        self._wait_for(owned, reason + _BESIDE_WORKFLOW if is_other_workflow_command(holder) else reason)
+
+    async def _needs(self) -> Needs:
+        return needs_of(self._plan)
+
+    async def _open(self, holder: Holder | None) -> OwnerHost:  # noqa: ARG002  # starting raises if there is one
+        own = OwnerHost(self._plan, self._address(), self._grace_s)
+        await own.start(self._who)
+        return own
+
+    async def _continue_on(self, host: "OwnerHost | JoinedHost") -> None:
+        if self._released is not None:
+            await host.continue_batch(self._released)

@@ -1,0 +1,167 @@
+"""``wsaios limit``: show and change concurrency and rate limits, and tenants' quotas."""
+
+from typing import Annotated
+
+import typer
+
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.output import fields, plain, print_json, print_lines
+from wsaios.kernel.costs.quota import QuotaView
+from wsaios.kernel.costs.usage import format_cost
+from wsaios.kernel.tasks.limit import LimitView
+
+limit = typer.Typer(name="limit", help="Show and change limits and quotas.", no_args_is_help=True)
+OnArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="ON",
+        help="What to limit: lane:NAME, handler:NAME, tenant:NAME or key:NAME. Use * as NAME to limit each one "
+        "separately.",
+    ),
+]
+TenantArgument = Annotated[str, typer.Argument(metavar="TENANT", help="The name of a tenant.")]
+
+
+@limit.command("list")
+def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """List all limits and their current usage."""
+    from wsaios.cli.common.views import limit_lines
+
+    with open_client(ledger, as_json=as_json) as client:
+        views = client.limit()
+        if as_json:
+            print_json([plain(view) for view in views])
+        else:
+            print_lines(limit_lines(views))
+
+
+@limit.command()
+def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show one limit and its current usage."""
+    from wsaios.cli.common.views import limit_fields
+    from wsaios.kernel.errors import InvalidInput
+
+    with open_client(ledger, as_json=as_json) as client:
+        views = client.limit()
+        matches = [view for view in views if view.limit.on == on]
+        if not matches:
+            known = ", ".join(view.limit.on for view in views) or "none"
+            raise InvalidInput("on", f"there is no limit for {on!r}; known limits: {known}")
+        if as_json:
+            print_json(plain(matches[0]))
+        else:
+            print_lines(limit_fields(matches[0]))
+
+
+@limit.command("set")
+def set_limit(
+    on: OnArgument,
+    running: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--running",
+            metavar="[UNIT=]NUMBER",
+            help="Maximum concurrent tasks or, with UNIT, the capacity of a resource.",
+        ),
+    ] = None,
+    rate: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--rate",
+            metavar="[UNIT=]AMOUNT/TIME",
+            help="Maximum rate, such as 60/m, tokens=100000/30s or usd=5/d. For a token bucket: 60/m,burst=10.",
+        ),
+    ] = None,
+    learn: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--learn",
+            metavar="NAME=NUMBER",
+            help="Adapt concurrency automatically: start=10, least=1, most=1000, cut=0.5.",
+        ),
+    ] = None,
+    ledger: LedgerOption = None,
+    *,
+    as_json: JsonOption = False,
+) -> None:
+    """Save a limit in the ledger, replacing the previous one for the same target."""
+    from wsaios.definitions.limits import given
+    from wsaios.kernel.errors import InvalidInput
+
+    with open_client(ledger, as_json=as_json) as client:
+        wanted = given(on, running or [], rate or [], learn)
+        if not wanted.bounds:
+            raise InvalidInput(
+                "limit", "give --running, --rate or --learn; to remove a limit, use `wsaios limit remove`"
+            )
+        _print_limit(client.limit(wanted), on, as_json=as_json)
+
+
+@limit.command()
+def remove(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Remove a saved limit. If your code sets a limit for the lane or handler, that one applies again."""
+    from wsaios.definitions.limits import given
+
+    with open_client(ledger, as_json=as_json) as client:
+        _print_limit(client.limit(given(on, [], [], None)), on, as_json=as_json)
+
+
+@limit.command()
+def quota(tenant: TenantArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show a tenant's quota on cost and tokens, and what it has used."""
+    with open_client(ledger, as_json=as_json) as client:
+        _print_quota(client.quota(tenant), as_json=as_json)
+
+
+@limit.command("set-quota")
+def set_quota(
+    tenant: TenantArgument,
+    ledger: LedgerOption = None,
+    *,
+    cost: Annotated[float | None, typer.Option("--cost", metavar="NUMBER", help="Maximum cost in each period.")] = None,
+    tokens: Annotated[int | None, typer.Option("--tokens", metavar="N", help="Maximum tokens in each period.")] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Save a tenant's quota in the ledger, replacing the one saved before.
+
+    The period is a calendar month in UTC, unless wsaios.toml sets another.
+    """
+    from wsaios.kernel.errors import InvalidInput
+
+    with open_client(ledger, as_json=as_json) as client:
+        if cost is None and tokens is None:
+            raise InvalidInput("quota", "pass --cost or --tokens; to remove a quota, use `wsaios limit remove-quota`")
+        _print_quota(client.set_quota(tenant, cost=cost, tokens=tokens), as_json=as_json)
+
+
+@limit.command("remove-quota")
+def remove_quota(tenant: TenantArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Remove a tenant's saved quota. If wsaios.toml sets one, that one applies again."""
+    with open_client(ledger, as_json=as_json) as client:
+        _print_quota(client.set_quota(tenant), as_json=as_json)
+
+
+def _print_quota(view: QuotaView, *, as_json: bool) -> None:
+    if as_json:
+        print_json(plain(view))
+        return
+    cost = "no limit" if view.cost is None else f"of {format_cost(view.cost)}"
+    tokens = "no limit" if view.tokens is None else f"of {view.tokens:,}"
+    rows = [
+        ("tenant", view.tenant),
+        ("cost", f"{format_cost(view.used.cost)} used ({cost})"),
+        ("tokens", f"{view.used.tokens:,} used ({tokens})"),
+        ("resets", "never" if view.resets_at is None else f"{view.resets_at:%Y-%m-%d %H:%M} UTC"),
+    ]
+    print_lines(fields(rows))
+
+
+def _print_limit(views: list[LimitView], on: str, *, as_json: bool) -> None:
+    from wsaios.cli.common.views import limit_fields
+
+    matches = [view for view in views if view.limit.on == on]
+    if as_json:
+        print_json(plain(matches[0]) if matches else None)
+    else:
+        print_lines(limit_fields(matches[0]) if matches else [f"no limit for {on}"])

@@ -1,0 +1,1 @@
+"""``wsaios task``: inspect and control tasks."""

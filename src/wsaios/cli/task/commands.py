@@ -1,0 +1,318 @@
+"""``wsaios task``: inspect and control tasks."""
+
+import json
+import logging
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.options import JsonOption, LedgerOption, LimitOption, TaskArgument, TasksArgument
+from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import Forbidden, InvalidInput
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from wsaios.sdk.client.client import Client
+
+ReasonOption = Annotated[str, typer.Option("--reason", help="Reason to record in each task's history.")]
+
+task = typer.Typer(name="task", help="Inspect and control tasks.", no_args_is_help=True)
+
+
+@task.command("list")
+def list_tasks(
+    state: Annotated[
+        list[str] | None, typer.Option("--state", help="Only tasks in this state, such as failed. Repeatable.")
+    ] = None,
+    after: Annotated[
+        str | None, typer.Option("--after", metavar="ID", help="Only tasks accepted after this one.")
+    ] = None,
+    ledger: LedgerOption = None,
+    limit: LimitOption = 50,
+    *,
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--name",
+            "--handler",
+            metavar="NAME",
+            help="Only tasks for this handler, or the Django task with this path.",
+        ),
+    ] = None,
+    argument: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--argument",
+            metavar="NAME=VALUE",
+            help="Only tasks with this argument, such as order=A1207 or email.ticket=4711. Repeatable.",
+        ),
+    ] = None,
+    show_arguments: Annotated[
+        bool, typer.Option("--show-arguments", help="Add a column with each task's arguments.")
+    ] = False,
+    since: Annotated[str | None, typer.Option("--since", metavar="TIME", help="Only tasks from this time on.")] = None,
+    until: Annotated[str | None, typer.Option("--until", metavar="TIME", help="Only tasks before this time.")] = None,
+    needs_attention: Annotated[
+        bool,
+        typer.Option("--needs-attention", help="Only failures that no batch, run, parent, goal or schedule reports."),
+    ] = False,
+    ids: Annotated[
+        bool, typer.Option("--ids", help="Print only the ids, for example to pass them to `task replay`.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """List tasks in the order in which they were accepted.
+
+    TIME can be an age such as 12h, or a date or time such as 2026-12-24T18:00 (UTC unless you add an offset).
+    Finished tasks are filtered by when they ended, and other tasks by when they were accepted.
+    """
+    from wsaios.cli.common.search import show_matches
+    from wsaios.cli.task.listing import print_tasks, tasks_that_need_attention
+    from wsaios.definitions.search_conditions import parse_conditions
+
+    with open_client(ledger, as_json=as_json) as client:
+        if ids and (as_json or show_arguments):
+            raise InvalidInput("--ids", f"cannot be combined with {'--json' if as_json else '--show-arguments'}")
+        if needs_attention and argument:
+            raise InvalidInput("--needs-attention", "cannot be combined with --argument")
+        start = _time("--since", since)
+        end = _time("--until", until)
+        states = tuple(state or ())
+        show = partial(print_tasks, client, limit=limit, ids=ids, show_arguments=show_arguments, as_json=as_json)
+        if argument:
+            wanted = parse_conditions("--argument", argument)
+            search = partial(client.search_tasks, wanted, states, name=name, since=start, until=end)
+            show_matches(lambda cursor, count: search(after=cursor, limit=count), show, "--after", after, limit)
+        elif needs_attention:
+            listing = partial(client.tasks, states or ("failed", "lost"), name=name, since=start, until=end)
+            show(tasks_that_need_attention(listing, after, limit))
+        else:
+            show(client.tasks(states, after=after, limit=limit, name=name, since=start, until=end))
+
+
+@task.command("clean-ups")
+def clean_ups(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """List the cancelled tasks of the last seven days whose clean-up failed, couldn't run or may be incomplete.
+
+    If a clean-up task has failed, replay it. Otherwise use `task show` to see the steps, and undo them by hand.
+    """
+    from wsaios.cli.common.views import clean_up_lines
+
+    with open_client(ledger, as_json=as_json) as client:
+        records = client.unfinished_clean_ups()
+        if as_json:
+            print_json([plain(record) for record in records])
+        else:
+            print_lines(clean_up_lines(records))
+
+
+@task.command()
+def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show the status of a task, with its arguments, its steps and its result or error.
+
+    Arguments aren't shown for gateway requests, or if your API key has the viewer role.
+    """
+    from wsaios.cli.common.views import step_lines, task_fields
+
+    with open_client(ledger, as_json=as_json) as client:
+        status = client.status(task_id)
+        succeeded = status.state == "succeeded"
+        result = client.result(task_id) if succeeded else None
+        arguments = _arguments(client, task_id)
+        steps = client.task_steps(task_id)
+        if as_json:
+            given: dict[str, Any] = {} if arguments is None else {"arguments": arguments}
+            given |= {"steps": [plain(step) for step in steps]} if steps else {}
+            print_json(plain(status) | given | ({"result": result} if succeeded else {}))
+            return
+        print_lines(task_fields(status, arguments))
+        if steps:
+            print_lines(["", *step_lines(steps), ""])
+        if any(step.usage for step in steps):
+            print_stderr(f"wsaios: for the messages in full, run `wsaios task transcript {task_id}`")
+        if succeeded:
+            print_json(result)
+
+
+@task.command()
+def transcript(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show what an agent did: its messages, answers, tool calls and approvals, in order. Times are UTC.
+
+    To see what the models were asked, run the scheduler with keep_requests = true under [payloads] in wsaios.toml.
+    """
+    from wsaios.cli.common.transcript import transcript_lines
+
+    with open_client(ledger, as_json=as_json) as client:
+        entries = client.task_transcript(task_id)
+        if as_json:
+            print_json([plain(entry) for entry in entries])
+        elif entries:
+            print_lines(transcript_lines(task_id, entries))
+            if (status := client.status(task_id)).state == "failed":
+                print_stderr(printable(f"wsaios: {task_id} failed: {status.reason}"))
+        else:
+            print_stderr(f"wsaios: {task_id} has no steps, so its transcript is empty; try `wsaios task show`")
+
+
+@task.command()
+def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show the state transitions of a task, oldest first."""
+    from wsaios.cli.common.views import transition_lines
+
+    with open_client(ledger, as_json=as_json) as client:
+        transitions = client.history(task_id)
+        if as_json:
+            print_json([plain(transition) for transition in transitions])
+        else:
+            print_lines(transition_lines(transitions))
+
+
+@task.command()
+def logs(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Show the last lines that a task's handler logged, oldest first. Times are UTC."""
+    with open_client(ledger, as_json=as_json) as client:
+        records = client.task_logs(task_id)
+        if as_json:
+            print_json([plain(record) for record in records])
+            return
+        if not records:
+            print_stderr(f"wsaios: {task_id} has logged nothing")
+        for record in records:
+            source = f"{record.logger}: " if record.logger else ""
+            prefix = f"{record.at:%Y-%m-%d %H:%M:%S} attempt {record.attempt} {record.level.upper():<7}"
+            text = f"{prefix} {source}{record.message}"
+            print_lines(map(printable, text.splitlines()))
+
+
+@task.command()
+def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
+    with open_client(ledger, as_json=as_json) as client:
+        explanation = client.why(task_id)
+        if as_json:
+            print_json(plain(explanation))
+        else:
+            print_lines(map(printable, str(explanation).splitlines()))
+
+
+@task.command()
+def signal(
+    task_id: TaskArgument,
+    event: Annotated[str, typer.Argument(metavar="EVENT", help="The name of the event.")],
+    data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
+    ledger: LedgerOption = None,
+    *,
+    idempotency_key: Annotated[
+        str | None,
+        typer.Option("--idempotency-key", metavar="KEY", help="Deliver the event only once for this key."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Send an event, such as an approval, to a task. If the task isn't waiting yet, the event is saved for it."""
+    with open_client(ledger, as_json=as_json) as client:
+        try:
+            value = json.loads(data)
+        except (ValueError, RecursionError) as error:
+            raise InvalidInput("--data", f"this is not JSON: {error}") from None
+        # The client warns of an event that the task does not wait for, and the printed line says the same.
+        logging.disable(logging.NOTSET if as_json else logging.WARNING)
+        try:
+            receipt = client.signal_task(task_id, event, value, idempotency_key=idempotency_key)
+        finally:
+            logging.disable(logging.NOTSET)
+        if as_json:
+            print_json({"id": task_id, "event": event, **plain(receipt)})
+        else:
+            print_lines([receipt.describe(task_id, event)])
+
+
+@task.command()
+def cancel(
+    task_ids: TasksArgument, reason: ReasonOption = "", ledger: LedgerOption = None, *, as_json: JsonOption = False
+) -> None:
+    """Cancel tasks. A running attempt is asked to stop and can no longer commit a result."""
+    _each(task_ids, ledger, lambda client, task_id: client.cancel(task_id, reason=reason), as_json=as_json)
+
+
+@task.command()
+def pause(
+    task_ids: TasksArgument, reason: ReasonOption = "", ledger: LedgerOption = None, *, as_json: JsonOption = False
+) -> None:
+    """Pause tasks. A running attempt is asked to stop, and starts over when the task is resumed."""
+    _each(task_ids, ledger, lambda client, task_id: client.pause(task_id, reason=reason), as_json=as_json)
+
+
+@task.command()
+def resume(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
+    """Resume paused tasks.
+
+    To undo a pause of everything or of a lane, pass all or lane:NAME instead of an id.
+    """
+    target, *others = task_ids
+    if others or not (target == "all" or target.startswith("lane:")):
+        _each(task_ids, ledger, lambda client, task_id: client.resume(task_id), as_json=as_json)
+        return
+    with open_client(ledger, as_json=as_json) as client:
+        client.resume(target)
+        if as_json:
+            print_json({"id": target, "state": "resumed"})
+        else:
+            print_lines([f"{target} is resumed"])
+
+
+@task.command()
+def replay(
+    task_ids: TasksArgument,
+    ledger: LedgerOption = None,
+    *,
+    from_step: Annotated[
+        str | None,
+        typer.Option("--from", metavar="STEP", help="Rerun a durable function from this step onwards."),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Run failed, lost or cancelled tasks again. A durable function continues at its failed step."""
+    _each(task_ids, ledger, lambda client, task_id: client.replay(task_id, from_step=from_step), as_json=as_json)
+
+
+def _time(flag: str, text: str | None) -> datetime | None:
+    """Parse an age, or a time in ISO format."""
+    from wsaios.definitions.provider_batch_options import time_limit_s
+
+    if text is None:
+        return None
+    with suppress(InvalidInput):
+        return datetime.now(UTC) - timedelta(seconds=time_limit_s(flag, text))
+    try:
+        parsed = datetime.fromisoformat(text)
+    except ValueError:
+        reason = f"must be an age from 1s to 365d, such as 12h, or a time such as 2026-12-24T18:00, not {text!r:.80}"
+        raise InvalidInput(flag, reason) from None
+    return parsed.replace(tzinfo=parsed.tzinfo or UTC)
+
+
+def _arguments(client: "Client", task_id: str) -> dict[str, Any] | None:
+    """Return the task's arguments, or None if they are not kept or this caller cannot get them."""
+    try:
+        return client.arguments(task_id)
+    except Forbidden:
+        return None
+
+
+def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str], str | int]", *, as_json: bool) -> None:
+    """Check that all the tasks exist, then apply `act` to each and print its new state."""
+    with open_client(ledger, as_json=as_json) as client:
+        for task_id in task_ids:
+            client.status(task_id)
+        for task_id in task_ids:
+            state = act(client, task_id)
+            if as_json:
+                print_json({"id": task_id, "state": state})
+            else:
+                print_lines([f"{task_id} is {state}"])

@@ -1,0 +1,1 @@
+"""Parse and recognize the addresses of brokers and providers."""

@@ -1,0 +1,1 @@
+"""Read the small files that are parsed whole: definitions, schemas and labels."""

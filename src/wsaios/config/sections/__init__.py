@@ -1,0 +1,1 @@
+"""The tables of ``wsaios.toml``, as typed structs."""

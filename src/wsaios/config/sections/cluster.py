@@ -1,0 +1,49 @@
+"""The ``[cluster]`` table: the etcd cluster in which schedulers register."""
+
+import re
+from typing import Annotated, Final
+from urllib.parse import urlsplit
+
+import msgspec
+
+from wsaios.config.convert import convert
+from wsaios.config.sections.health import HealthConfig, health_config
+from wsaios.kernel.errors import InvalidInput
+
+_NAME: Final = re.compile(r"[A-Za-z0-9_.-]{1,100}")
+
+
+class ClusterConfig(msgspec.Struct, frozen=True):
+    """The schedulers of one ledger.
+
+    Attributes:
+        etcd: The client URLs of etcd's members.
+        name: Separates the schedulers of different ledgers in one etcd.
+        lease_s: A scheduler that is silent for this long is no longer a member. etcd allows no less than 2.
+        health: How schedulers check each other's service.
+    """
+
+    etcd: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    name: str = "default"
+    lease_s: Annotated[int, msgspec.Meta(ge=2, le=3600)] = 5
+    health: HealthConfig = HealthConfig()
+
+
+def cluster_config(path: str, section: object) -> ClusterConfig:
+    """Validate the ``cluster`` section. Raises `InvalidInput` with the path of the offending key."""
+    config = convert(path, section, ClusterConfig, health=health_config)
+    if not _NAME.fullmatch(config.name):
+        raise InvalidInput(f"{path}.name", "must have 1 to 100 letters, digits, dots, hyphens or underscores")
+    return msgspec.structs.replace(config, etcd=tuple(check_url(f"{path}.etcd", url) for url in config.etcd))
+
+
+def check_url(field: str, url: str) -> str:
+    """Return a server's URL without a trailing slash. The error does not quote it, since it may hold a password."""
+    try:
+        parts = urlsplit(url)
+        usable = parts.scheme in ("http", "https") and bool((parts.hostname or "").encode("idna")) and parts.port != 0
+    except ValueError:
+        usable = False
+    if not usable or not url.isprintable() or re.search(r"[@?#,\s]", url):
+        raise InvalidInput(field, "a URL must have the form http://HOST:PORT or https://HOST:PORT")
+    return url.rstrip("/")

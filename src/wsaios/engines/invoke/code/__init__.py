@@ -1,0 +1,1 @@
+"""Import a handler's function, and take a digest of what it computes."""

@@ -1,0 +1,194 @@
+"""A digest of what a function computes, which also works for functions that have no file, as in a notebook."""
+
+import dis
+import functools
+import hashlib
+import inspect
+import sys
+from argparse import Namespace
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from itertools import pairwise
+from pathlib import Path, PurePath
+from re import Pattern
+from types import BuiltinMethodType, CodeType, FunctionType, SimpleNamespace
+from typing import Any, Final
+from uuid import UUID
+
+from wsaios.engines.invoke.code.closures import closure_of
+from wsaios.engines.invoke.code.data_content import MAX_ITEMS, content_of, is_data
+from wsaios.kernel.stored_modules import stored_module
+
+_SCALARS: Final = (
+    str,
+    bytes,
+    int,
+    float,
+    complex,
+    Decimal,
+    date,
+    time,
+    timedelta,
+    PurePath,
+    Pattern,
+    Enum,
+    UUID,
+    range,
+)
+_CONTAINERS: Final = (list, dict, set)
+_REBINDS: Final = frozenset({"STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR"})
+_ITEM_WRITES: Final = frozenset({"STORE_SUBSCR", "DELETE_SUBSCR"})
+_MUTATORS: Final = frozenset(
+    {"add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "setdefault", "update"}
+    | {"appendleft", "popleft"}
+)
+_MAX_DEPTH: Final = 20
+
+
+def source_digests(name: str, function: object) -> list[str]:
+    """Return the sorted digests of the files of the module in ``MODULE:FUNCTION`` and of the one that defines it."""
+    modules = [sys.modules.get(name.partition(":")[0]), inspect.getmodule(function)]
+    digests = set()
+    for file in filter(None, (getattr(module, "__file__", None) for module in modules)):
+        with suppress(OSError):
+            digests.add(hashlib.sha256(Path(file).read_bytes()).hexdigest())
+    return sorted(digests)
+
+
+def code_digest(function: object) -> str:
+    """Return a digest of a callable's code and of the plain values that it reads.
+
+    That covers defaults, the arguments of a partial, closures, globals, the attributes of a bound method's object, and
+    the functions and classes of the same module that it names. Values that this code changes, such as counters and
+    caches, are left out. Arrays, data frames and namespaces count by their content. Of any other object, only the type
+    counts. Comments and line numbers have no effect.
+    """
+    walk = _Walk(_module_of(function))
+    walk.visit(function)
+    # The first pass has found the names that any of the functions changes.
+    walk.parts = []
+    walk.seen = set()
+    walk.visit(function)
+    return hashlib.sha256(repr(walk.parts).encode(errors="backslashreplace")).hexdigest()
+
+
+class _Walk:
+    def __init__(self, module: str | None) -> None:
+        self._module = module
+        self._rebound: set[str] = set()
+        self._mutated: set[str] = set()
+        # Keeping these also prevents other objects from getting an id that is in `seen`.
+        self._contents: dict[int, tuple[object, object]] = {}
+        self.parts: list[object] = []
+        self.seen: set[int] = set()
+
+    def visit(self, value: Any, depth: int = 0) -> None:
+        if value is None or isinstance(value, _SCALARS):
+            self.parts.append((value.pattern, value.flags) if isinstance(value, Pattern) else value)
+        elif isinstance(value, (tuple, frozenset, *_CONTAINERS)):
+            self._container(value, depth)
+        elif isinstance(value, CodeType):
+            self.parts += (value.co_code, value.co_names, value.co_varnames)
+            self.visit(value.co_consts, depth + 1)
+        elif id(value) not in self.seen and depth < _MAX_DEPTH:
+            self.seen.add(id(value))
+            self._object(value, depth)
+
+    def _container(self, value: Any, depth: int) -> None:
+        self.parts.append((type(value).__name__, len(value)))
+        if len(value) > MAX_ITEMS or depth >= _MAX_DEPTH or (isinstance(value, _CONTAINERS) and id(value) in self.seen):
+            return
+        self.seen.add(id(value))
+        items = [part for pair in list(value.items()) for part in pair] if isinstance(value, dict) else list(value)
+        for item in sorted(items, key=repr) if isinstance(value, set | frozenset) else items:
+            self.visit(item, depth + 1)
+
+    def _object(self, value: Any, depth: int) -> None:
+        deeper = depth + 1
+        if (wrapped := inspect.getattr_static(value, "__wrapped__", None)) is not None:
+            self.visit(wrapped, deeper)
+        if isinstance(value, functools.partial):
+            for part in (value.func, value.args, value.keywords):
+                self.visit(part, deeper)
+        elif inspect.ismethod(value):
+            self.visit(value.__func__, deeper)
+            self.visit(value.__self__, deeper)
+        elif isinstance(value, FunctionType) and value.__globals__.get("__name__") == self._module:
+            self._function(value, deeper)
+        elif isinstance(value, BuiltinMethodType) and value.__name__ not in _MUTATORS:
+            self.parts.append((value.__module__, value.__qualname__))
+            self.visit(value.__self__, deeper)
+        elif isinstance(value, type) or inspect.isroutine(value):
+            module = getattr(value, "__module__", None)
+            self.parts.append((module and stored_module(module), getattr(value, "__qualname__", None)))
+            if isinstance(value, type) and value.__module__ == self._module:
+                own = {
+                    name: attribute
+                    for name, attribute in vars(value).items()
+                    if name[0] != "_" or inspect.isfunction(attribute)
+                }
+                self._named(own, deeper)
+        else:
+            self._instance(value, deeper)
+
+    def _instance(self, value: Any, depth: int) -> None:
+        self.visit(type(value), depth)
+        if is_data(value):
+            if id(value) not in self._contents:
+                self._contents[id(value)] = value, content_of(value)
+            self.visit(self._contents[id(value)][1], depth)
+        elif type(value).__module__ == self._module or isinstance(value, Namespace | SimpleNamespace):
+            self._named(getattr(value, "__dict__", {}), depth)
+
+    def _function(self, function: FunctionType, depth: int) -> None:
+        code = function.__code__
+        self.visit(code, depth)
+        named = dict(function.__kwdefaults__ or {})
+        positional = code.co_varnames[: code.co_argcount]
+        named.update(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
+        named.update(closure_of(function))
+        for nested_code in _codes(code):
+            instructions = list(dis.get_instructions(nested_code))
+            self._note_changes(nested_code, instructions)
+            loaded = (step.argval for step in instructions if step.opname == "LOAD_GLOBAL")
+            named.update((name, function.__globals__[name]) for name in loaded if name in function.__globals__)
+        self._named(named, depth)
+
+    def _note_changes(self, code: CodeType, instructions: list[dis.Instruction]) -> None:
+        """Record the names that the code assigns to, and those of the containers that it changes."""
+        if code.co_name not in {"__init__", "__post_init__"}:
+            self._rebound.update(step.argval for step in instructions if step.opname in _REBINDS)
+        names = [step for step in instructions if step.opname.startswith("LOAD_") and isinstance(step.argval, str)]
+        self._mutated.update(first.argval for first, second in pairwise(names) if second.argval in _MUTATORS)
+        for write in (step.positions for step in instructions if step.opname in _ITEM_WRITES and step.positions):
+            # In ``cache[key] = value``, the name starts where the assigned item does.
+            start = write.lineno, write.col_offset
+            self._mutated.update(step.argval for step in names if _start(step) == start)
+
+    def _named(self, values: dict[str, Any], depth: int) -> None:
+        for name, value in list(values.items()):
+            is_written = name in self._mutated and (isinstance(value, _CONTAINERS) or is_data(value))
+            if name not in self._rebound and not is_written:
+                self.parts.append(name)
+                self.visit(value, depth)
+
+
+def _start(step: dis.Instruction) -> tuple[int | None, int | None] | None:
+    return step.positions and (step.positions.lineno, step.positions.col_offset)
+
+
+def _codes(code: CodeType) -> Iterator[CodeType]:
+    """Yield the code of a function, and that of the functions and comprehensions inside it."""
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _codes(constant)
+
+
+def _module_of(function: Any) -> str | None:
+    while isinstance(function, functools.partial):
+        function = function.func
+    return getattr(function, "__module__", None)

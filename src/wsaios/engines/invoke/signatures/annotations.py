@@ -1,0 +1,158 @@
+"""Read the annotations of a handler, and convert its arguments to the annotated types."""
+
+import dataclasses
+import functools
+import inspect
+import sys
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from types import SimpleNamespace
+from typing import Any, Final, get_args, get_origin, get_type_hints, is_typeddict
+
+import msgspec
+
+from wsaios.engines.invoke.signatures.unfit_arguments import warn_of_unfit_argument
+from wsaios.kernel.codec.hints import NO_HINT, Hint, decode_hints
+from wsaios.kernel.codec.library_values import is_pydantic_model
+from wsaios.kernel.codec.restoring import restored
+from wsaios.kernel.codec.typed import converter_of, is_json_type, members
+from wsaios.kernel.tasks.signature import Argument
+
+_ROW: Final = "row"
+
+
+def parameters_of(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+    """Return the parameters with their annotations evaluated. One that cannot be evaluated stays as it is written."""
+    try:
+        parameters = inspect.signature(function).parameters
+    except (ValueError, TypeError):
+        # Some C functions have no signature; they receive whatever arguments the caller gives.
+        return {}
+    names = _globals(function)
+    return {
+        name: parameter.replace(annotation=_evaluated(parameter.annotation, names))
+        for name, parameter in parameters.items()
+    }
+
+
+def arguments_taken(function: Callable[..., Any], context: str | None, *, batched: bool) -> list[Argument]:
+    """Return the arguments of one task: the function's parameters, or the fields of a batched handler's row type."""
+    if batched:
+        return _fields(row_type(function))
+    return [
+        Argument(
+            name,
+            Any if parameter.annotation is parameter.empty else parameter.annotation,
+            parameter.default is parameter.empty,
+        )
+        for name, parameter in parameters_of(function).items()
+        if name != context and parameter.kind in {parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY}
+    ]
+
+
+class Conversion:
+    """Converts one task's decoded arguments. A value that does not fit its annotation is passed on unchanged."""
+
+    def __init__(self, annotations: Mapping[str, Any], *, batched: bool) -> None:
+        """Take the annotations by parameter. A `batched` handler has only that of `_ROW`."""
+        self._batched = batched
+        self._parameters = [
+            (name, members(annotation), converter_of(annotation)) for name, annotation in annotations.items()
+        ]
+
+    def __call__(self, given: Any, hints: bytes = b"", calling: str = "") -> Any:
+        """Convert the arguments in place, with the `hints` that were sent beside them, and return them.
+
+        `calling` is the handler's name if it is about to get them. An argument that does not fit is then logged.
+        """
+        hint = decode_hints(hints) if hints else NO_HINT
+        if self._batched:
+            return self._converted({_ROW: given}, {_ROW: hint}, calling)[_ROW]
+        return self._converted(given, hint.fields, calling)
+
+    def converts(self, parameter: str) -> bool:
+        """Return whether a parameter's annotation asks for more than the JSON form."""
+        return any(name == parameter for name, _, _ in self._parameters)
+
+    def _converted(self, given: dict[str, Any], hints: Mapping[str, Hint], calling: str) -> dict[str, Any]:
+        for name, options, convert in self._parameters:
+            if name not in given:
+                continue
+            plain = given[name]
+            hint = hints.get(name, NO_HINT)
+            try:
+                value = plain if convert is None else convert(plain)
+            except Exception as error:  # noqa: BLE001  # a user's validator may raise anything
+                # With its hint, the value may fit after all.
+                given[name] = restored(plain, plain, options, hint)
+                if calling and given[name] is plain and isinstance(plain, dict | list):
+                    warn_of_unfit_argument(calling, name, options, plain, error)
+            else:
+                given[name] = restored(value, plain, options, hint)
+        return given
+
+
+def conversion_of(function: Callable[..., Any], context: str | None, *, batched: bool) -> Conversion | None:
+    """Return the conversion of one task's decoded arguments, or None if JSON already has the annotated types."""
+    if batched:
+        annotations = {_ROW: row_type(function)}
+    else:
+        annotations = {taken.name: taken.annotation for taken in arguments_taken(function, context, batched=False)}
+    converted = {name: annotation for name, annotation in annotations.items() if not is_json_type(annotation)}
+    return Conversion(converted, batched=batched) if converted else None
+
+
+def return_type(function: Callable[..., Any]) -> Any:
+    """Return the evaluated annotation of a function's result, a class for itself, or else `Any`."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    if inspect.isclass(function):
+        return function
+    annotated = function if inspect.isroutine(function) else type(function).__call__
+    annotation = getattr(annotated, "__annotations__", {}).get("return", Any)
+    return annotation if annotation is Any or type(annotation) is type else _evaluated(annotation, _globals(function))
+
+
+def _globals(function: Any) -> dict[str, Any]:
+    function = inspect.unwrap(function)
+    while isinstance(function, functools.partial):
+        function = inspect.unwrap(function.func)
+    if not inspect.isroutine(function) and not inspect.isclass(function):
+        function = inspect.unwrap(type(function).__call__)
+    module = sys.modules.get(getattr(function, "__module__", ""))
+    return getattr(function, "__globals__", None) or getattr(module, "__dict__", {})
+
+
+def _evaluated(annotation: Any, names: dict[str, Any]) -> Any:
+    # Evaluating annotations runs user code, which may use names that exist only for type checkers.
+    with suppress(Exception):
+        holder = SimpleNamespace(__annotations__={"it": annotation})
+        return get_type_hints(holder, names, include_extras=True)["it"]
+    return annotation
+
+
+def row_type(function: Callable[..., Any]) -> Any:
+    """Return ``Row`` for a batched handler that takes ``list[Row]``, or else `Any`."""
+    parameters = parameters_of(function)
+    rows = members(next(iter(parameters.values())).annotation)[0] if parameters else None
+    return get_args(rows)[0] if get_origin(rows) in {list, Sequence, Iterable} and get_args(rows) else Any
+
+
+def _fields(row: Any) -> list[Argument]:
+    # A field's annotation may use names that exist only for type checkers.
+    with suppress(NameError):
+        if is_pydantic_model(row):
+            fields = getattr(row, "model_fields", {}).items()
+            return [Argument(field.alias or name, field.annotation, field.is_required()) for name, field in fields]
+        if is_typeddict(row):
+            return [Argument(name, hint, name in row.__required_keys__) for name, hint in get_type_hints(row).items()]
+        if dataclasses.is_dataclass(row):
+            hints = get_type_hints(row)
+            return [
+                Argument(field.name, hints[field.name], field.default is field.default_factory is dataclasses.MISSING)
+                for field in dataclasses.fields(row)
+                if field.init
+            ]
+        if isinstance(row, type) and issubclass(row, msgspec.Struct):
+            return [Argument(field.encode_name, field.type, field.required) for field in msgspec.structs.fields(row)]
+    return []

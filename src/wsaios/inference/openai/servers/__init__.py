@@ -1,0 +1,1 @@
+"""Learn what a server is and takes, and give requests that form."""

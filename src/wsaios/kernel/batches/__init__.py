@@ -1,0 +1,1 @@
+"""What the ledger stores about batches and their answers."""

@@ -1,0 +1,1 @@
+"""Prices, usage, and the accounts and quotas that bound it."""

@@ -1,0 +1,458 @@
+"""What the ledger stores about durable functions: their steps, events and children."""
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel.costs.usage import Spend, Usage
+from wsaios.kernel.functions.stop_report import StopReport
+from wsaios.kernel.states import State
+from wsaios.kernel.storage.batch_meta import Meta
+
+STEPS: Final = "durable.steps"
+"""The record collection of `StepRecord`, by `step_key`."""
+SIGNALS: Final = "durable.signals"
+"""The record collection of the events that no step has taken yet, by task, event name and arrival.
+
+It also has the idempotency keys of a task's events.
+"""
+APPROVALS: Final = "durable.waits"
+"""The record collection of `WaitView`, by tenant and `step_key`."""
+FUNCTIONS: Final = "durable.functions"
+"""The record collection with one record for each task that has steps or events.
+
+It is empty, or has the fence of the task's last cancellation for which a clean-up task was submitted.
+"""
+KEPT: Final = "durable.kept"
+"""The record collection of the tasks, batches and runs that are kept as long as a parent. The pruning SQL reads it."""
+LATE: Final = "durable.late"
+"""The record collection of `LateUsage`, by task. Only releases up to 0.4.0 wrote it."""
+DISCARD: Final = "\x1f"
+"""Follows a name in `Durable.retry` if that step, and those inside it, must run again although they succeeded."""
+MAX_SIGNALS: Final = 1000
+MAX_COST_REACHED: Final = "MaxCostReached"
+NEVER_US: Final = 1 << 62
+
+StepKind = Literal["step", "call", "call_many", "sleep", "wait_for"]
+StepState = Literal["waiting", "succeeded", "failed", "cancelled"]
+"""A step is ``cancelled`` if its task ended while it waited. It starts again if the task is replayed."""
+Position = Literal["", "unknown", "in_step", "at_await", "no_clean_up", "failed_outside"]
+"""Where a function has stopped.
+
+- ``unknown``: It has stored a step or begun to wait, and no later point is known at which a replay could stop.
+- ``in_step``: It failed or was stopped at a step, which a replay reaches again.
+- ``at_await``: It is a coroutine that was stopped outside steps, and then tried to run a clean-up.
+- ``no_clean_up``: It was stopped, and ended without trying to run a clean-up.
+- ``failed_outside``: Its attempt failed or timed out, and no step is known to be the cause.
+- Empty: It has no steps yet, or it last ran under release 0.12.0 or earlier.
+"""
+
+
+class StepError(msgspec.Struct, frozen=True, array_like=True):
+    """Why a step failed.
+
+    Attributes:
+        state: For a child task, the state in which it ended.
+        exception: What is needed to raise the exception of a `step` again, as JSON.
+    """
+
+    kind: str
+    message: str
+    traceback: str = ""
+    state: str = "failed"
+    exception: bytes = b""
+
+
+class TakenSignal(msgspec.Struct, frozen=True, array_like=True):
+    """What is needed to put back the event that a wait has taken: its key in `SIGNALS`, and when it arrived.
+
+    Attributes:
+        answers_one_wait: Its sender named this wait, so no other may get it.
+    """
+
+    key: str
+    at_us: int
+    answers_one_wait: bool
+
+
+class AccountError(msgspec.Struct, frozen=True, array_like=True):
+    """A model whose provider has refused a call because of the key or the account, and when it first did."""
+
+    handler: str
+    since_us: int
+
+
+class StepRecord(msgspec.Struct, array_like=True, gc=False):
+    """One step of a durable function.
+
+    Attributes:
+        result: JSON. The results of ``call_many`` stay in the rows of its batch.
+        child: The id of its task or batch.
+        wake_us: The end of a sleep, or the timeout of a wait for an event.
+        show: JSON for the person who is to send the event.
+        reserved: No longer used.
+        arguments: A hash of its arguments. A wait for an event has those of `ApprovalCheck.step_hashes`.
+        typed: Its result fitted the annotation of its function.
+        sender: Who sent its event.
+        cleans_up: It began after its task was cancelled, so it may have undone earlier steps.
+        started_work: Its child has started other work, whose usage is not in `spend`.
+        hints: The classes and unset fields of the models in `result`; see `kernel/codec/hints.py`.
+        signal: The event that a wait has taken. Releases up to 0.8.0 did not record it, and theirs are not put back.
+        stopped_fence: The fence of the last attempt that cancelled this wait. It takes no event for that attempt.
+        streamed: Its child's answer is a part of the task's live text.
+        replaces: For a call that has to ask again, the id of the earlier child, whose answer was discarded.
+        has_inner_steps: Its function began other steps. Releases up to 0.14.0 did not record it.
+    """
+
+    name: str
+    kind: StepKind
+    state: StepState = "waiting"
+    started_us: int = 0
+    ended_us: int = 0
+    result: bytes = b""
+    error: StepError | None = None
+    child: int = 0
+    spend: Spend | None = None
+    wake_us: int | None = None
+    show: bytes = b""
+    reserved: int = 0
+    arguments: str = ""
+    typed: bool = False
+    sender: str = ""
+    cleans_up: bool = False
+    started_work: bool = False
+    hints: bytes = b""
+    signal: TakenSignal | None = None
+    stopped_fence: int | None = None
+    streamed: bool = False
+    replaces: int = 0
+    has_inner_steps: bool = False
+
+    def to_ask_again(self) -> "StepRecord":
+        """Return the record with which a call that has succeeded starts again, and gets a new answer."""
+        return StepRecord(self.name, self.kind, "cancelled", self.started_us, replaces=self.child)
+
+
+class StepPage(msgspec.Struct, frozen=True, array_like=True):
+    """Finished steps that a new attempt must not run again.
+
+    Attributes:
+        after: Where the next page begins; empty if this is the last.
+        suspend_after_s: How long the call may wait in memory without being parked; None if it is never suspended.
+        park_s: How long it may stay parked while it waits for a child.
+        begun: The steps that an earlier start reached, and that have no outcome to return.
+        result_bytes: The limit on the result of a step. Like the two fields before it, release 0.3.0 does not send it.
+        takes_clean_up: If the call reports its clean-up as ``left``, the scheduler submits a task for it.
+        stops_early: As in `CleanUp`.
+        open_approvals: The steps in `begun` that wait for an event, and show something.
+        holds_key: The call has a concurrency key, so it must be parked as soon as it waits for a child.
+    """
+
+    steps: list[StepRecord]
+    after: str
+    suspend_after_s: float | None
+    park_s: float = 0.0
+    begun: list[str] | None = None
+    result_bytes: int = 0
+    takes_clean_up: bool = False
+    stops_early: bool = False
+    open_approvals: tuple[str, ...] = ()
+    holds_key: bool = True
+
+
+class StepWait(msgspec.Struct, frozen=True, array_like=True):
+    """A step that waits. `subject` is the name of its event or handler; `seconds` is the sleep or the timeout.
+
+    Attributes:
+        must_stream: As in `Attempt`.
+        polls: The step is returned as it is, even if it has not ended.
+    """
+
+    name: str
+    kind: StepKind
+    subject: str = ""
+    seconds: float | None = None
+    show: bytes = b""
+    arguments: str = ""
+    streamed: bool = False
+    must_stream: bool = False
+    polls: bool = False
+
+
+class ModelWait(msgspec.Struct, frozen=True, array_like=True):
+    """A child that calls a model, with the key and the units of the resources that its options name, if any."""
+
+    handler: str
+    concurrency_key: str
+    resources: tuple[str, ...] | None
+
+
+class Budget(msgspec.Struct, array_like=True, gc=False):
+    """The `max_cost` of a task in billionths, as releases up to 0.4.0 stored it. They stored more fields after it."""
+
+    most: int
+
+
+class CleanUp(msgspec.Struct, frozen=True, array_like=True):
+    """The cancelled task whose function a task runs.
+
+    Attributes:
+        meta: That of its batch, if its arguments depend on that.
+        fence: That of its cancellation. Releases up to 0.12.0 did not record it.
+        stops_early: No step is known to follow the stored ones, so the function is cancelled at its next ``await``.
+        stops_at: The steps at which the function is cancelled even if they have outcomes.
+        missed: Set if the replay ended before the point where the function had stopped. It has some of the steps that
+            were not reached.
+        is_obsolete: The cancelled task has been replayed or deleted, so it needs no clean-up.
+    """
+
+    task: int
+    stages_left: int
+    batch: int
+    meta: Meta | None
+    fence: int | None = None
+    stops_early: bool = False
+    stops_at: tuple[str, ...] = ()
+    missed: tuple[str, ...] | None = None
+    is_obsolete: bool = False
+
+
+class Durable(msgspec.Struct, array_like=True, gc=False):
+    """The part of a task's record that only durable functions and their children have.
+
+    Only releases up to 0.4.0 wrote `delegated`, `budget`, `root`, `counted`, `passed` and `charged`. They added the
+    usage of a finished child to its parent's record.
+
+    Attributes:
+        recorded: It has steps or events.
+        has_waited: It may have left children or waits behind when it ends.
+        retry: The steps that run again if they have failed, because it did not catch their exceptions.
+        waits: What it was waiting for when it was last suspended; empty once it has started again.
+        waiting: The same in words.
+        signals: The number of events that no step has taken yet.
+        parent: For a child, the id of the task that called it.
+        step: For a child, the `step_key` of that call.
+        orphaned: It is cancelled because its parent has ended.
+        digest: For a child, the hash of its handler and arguments.
+        passed: For a replayed child, the usage that its parent's record includes.
+        arguments: For a child, the `StepRecord.arguments` of its step.
+        cleans: Set for the task that runs the clean-up of a cancelled function.
+        stored_stage: The number of handlers that follow the last function which has stored a result or begun a wait.
+        streamed: For a child, its answer is a part of its parent's live text.
+        position: Decides whether it gets a clean-up task if it is cancelled between attempts.
+        read_fence: The fence of the last attempt that has read its steps, if that is known.
+        stopped_at: For the position ``in_step``, the steps whose outcomes the function has not got.
+        resumed: That attempt has not reported its end, so it may have moved on from `position`.
+        reached_step: An attempt has reached a step, and none has been stored since. That step may have had an effect.
+        keeps_answer: For a child whose request is kept, its model has yet to pass an answer to the next handler.
+        replaces: For a child, as in `StepRecord`. It must not be answered from a cache or the index of answers.
+        account_error: For a model call below the batch of a command, the cause of its latest failure if that was one.
+        refused_steps: For a function, the same for its steps that have failed.
+        must_stream: For a child, as in its `StepWait`.
+    """
+
+    recorded: bool = False
+    has_waited: bool = False
+    retry: list[str] = []
+    waits: list[StepWait] = []
+    waiting: str = ""
+    signals: int = 0
+    delegated: int = 0
+    budget: Budget | None = None
+    parent: int = 0
+    step: str = ""
+    root: int = 0
+    counted: bool = False
+    orphaned: bool = False
+    digest: str = ""
+    passed: Spend | None = None
+    charged: int = 0
+    arguments: str = ""
+    cleans: CleanUp | None = None
+    stored_stage: int | None = None
+    streamed: bool = False
+    position: Position = ""
+    read_fence: int | None = None
+    stopped_at: tuple[str, ...] = ()
+    resumed: bool = False
+    reached_step: bool = False
+    keeps_answer: bool = False
+    replaces: int = 0
+    account_error: AccountError | None = None
+    refused_steps: dict[str, AccountError] = {}
+    must_stream: bool = False
+
+    def needs_closing(self, state: int) -> bool:
+        """Return whether a function that ends in this state may leave children, waits or a clean-up behind."""
+        may_have_steps = self.recorded or self.reached_step
+        return self.has_waited or (state == State.CANCELLED and may_have_steps and self.cleans is None)
+
+    def move_to(self, position: Position, stopped_at: Iterable[str] = ()) -> None:
+        """Record a new position."""
+        self.position = position
+        self.stopped_at = tuple(stopped_at)
+        self.resumed = False
+
+    def known_position(self) -> Position:
+        """Return `position`, unless a later attempt may have moved on from it."""
+        return "unknown" if self.resumed and self.position != "failed_outside" else self.position
+
+    def note_start(self, fence: int) -> None:
+        """Record that an attempt reads its steps. Its request may be a repeat."""
+        if self.waits:
+            self.move_to("in_step", (wait.name for wait in self.waits))
+        elif self.resumed and self.read_fence != fence:
+            self.move_to(self.known_position())
+        self.read_fence = fence
+        self.resumed = True
+        self.reached_step = True
+
+    def note_failure(self, stop: StopReport) -> None:
+        """Record where the current attempt has failed."""
+        self.retry_steps(stop.failed)
+        self.move_to("in_step" if stop.is_at_step else "failed_outside", stop.interrupted)
+
+    def retry_steps(self, names: Iterable[str]) -> None:
+        """Add steps that have failed to `retry`."""
+        self.retry = list(dict.fromkeys((*self.retry, *names)))
+
+    def note_stop(self, stop: StopReport) -> None:
+        """Record where a call has stopped after its attempt was over."""
+        if stop.clean_up == "none":
+            self.move_to("no_clean_up")
+        elif stop.is_at_step:
+            self.move_to("in_step", stop.interrupted)
+        elif stop.at_await:
+            self.move_to("at_await")
+        elif stop.clean_up == "left":
+            self.resumed = False
+        else:
+            self.move_to("unknown")
+
+    def note_success(self, stop: StopReport) -> None:
+        """Record what a clean-up task has missed. Call this only if its last call has sent a report."""
+        if self.cleans is not None:
+            self.cleans = msgspec.structs.replace(self.cleans, missed=stop.missed)
+
+
+class LateUsage(msgspec.Struct, frozen=True, array_like=True):
+    """Usage that reached a task after it had ended, as releases up to 0.4.0 stored it, with more fields after it."""
+
+    spend: Spend
+
+
+class ParentStep(msgspec.Struct, frozen=True):
+    """The ``call_many`` that a batch belongs to: its task and its `step_key`."""
+
+    task: int
+    step: Annotated[str, msgspec.Meta(pattern=r"^\d{19}/\d+/[^\x00]{1,220}$")]
+
+
+class TaskStep(msgspec.Struct, frozen=True):
+    """One step of a durable function. Times are UTC.
+
+    Attributes:
+        name: A repeated name ends in ``#2``, ``#3`` and so on.
+        kind: The method of `Context`: step, call, call_many, sleep or wait_for.
+        state: waiting, succeeded, failed or cancelled. A step of the kind ``step`` is listed only after it has ended.
+        result: None for ``call_many``, whose results are those of the batch.
+        child: The id of its task or batch.
+        usage: The tokens and cost of that child.
+        due_at: The end of a sleep, or the timeout of a wait for an event.
+        show: What `wait_for` shows to the person who is to send the event.
+        sent_by: Who sent the event: a credential of the service, a user of the operating system, or a task.
+    """
+
+    name: str
+    kind: str
+    state: str
+    started_at: datetime
+    ended_at: datetime | None = None
+    result: Any = None
+    error: str | None = None
+    child: str | None = None
+    usage: Usage | None = None
+    due_at: datetime | None = None
+    show: Any = None
+    sent_by: str | None = None
+
+
+class SignalReceipt(msgspec.Struct, frozen=True):
+    """What became of an event that was sent to a task.
+
+    Attributes:
+        awaited: The task was waiting for this event. If it was not, the event is kept until it does.
+        waits_for: The events that the task was waiting for.
+        repeated: The event had been sent before with this idempotency key, so it was not delivered again.
+    """
+
+    awaited: bool
+    waits_for: list[str]
+    repeated: bool = False
+
+    def describe(self, task_id: str, event: str) -> str:
+        """Say in a sentence what became of the event."""
+        if self.repeated:
+            return f"{task_id} already had the event {event!r} with this idempotency key"
+        if self.awaited:
+            return f"{task_id} has the event {event!r}"
+        others = ", ".join(map(repr, self.waits_for)) or "no event"
+        return f"{task_id} has the event {event!r} for later, but does not wait for it now; it waits for {others}"
+
+
+class WaitView(msgspec.Struct, frozen=True):
+    """A task that waits for an event. Times are UTC. Pass the last `cursor` of a page to get the next one."""
+
+    task: str
+    handler: str
+    tenant: str
+    event: str
+    show: Any
+    since: datetime
+    timeout_at: datetime | None
+    cursor: str
+
+
+def approves(answer: object) -> bool:
+    """Return whether the data of an event approves the call of a tool."""
+    return (answer.get("approved") if isinstance(answer, dict) else answer) is True
+
+
+def parent_of(meta: Meta) -> ParentStep | None:
+    """Return the step that a batch belongs to, or None. A client may have put anything into its metadata."""
+    try:
+        return msgspec.convert(meta["parent_step"], ParentStep) if "parent_step" in meta else None
+    except msgspec.ValidationError:
+        return None
+
+
+def prefix_of(number: int) -> str:
+    """Return how the keys of the records about a task, batch or run begin. They sort like the ids."""
+    return f"{number:019d}/"
+
+
+def step_key(task: int, stages_left: int, name: str = "") -> str:
+    """Return the key of a step. Each handler that a task passes through has steps of its own."""
+    return f"{task:019d}/{stages_left}/{name}"
+
+
+def name_in(key: str) -> str:
+    """Return the name of the step that has this key."""
+    return key.split("/", 2)[2]
+
+
+def approval_key(tenant: str, step: str = "") -> str:
+    """Return the key in `APPROVALS` of a step's key."""
+    return f"{tenant}\x1f{step}"
+
+
+def end_of(prefix: str) -> str:
+    """Return an upper bound on the keys that start with `prefix`."""
+    return prefix + "\U0010ffff"
+
+
+encode_step: Final = msgspec.msgpack.Encoder().encode
+decode_late: Final = msgspec.msgpack.Decoder(LateUsage).decode
+decode_step: Final = msgspec.msgpack.Decoder(StepRecord).decode

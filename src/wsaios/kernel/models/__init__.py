@@ -1,0 +1,1 @@
+"""The kinds of model, cascades of two models, and how an answer is read."""

@@ -1,0 +1,1 @@
+"""Alerts, traces, and what needs an operator."""

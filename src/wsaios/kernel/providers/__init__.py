@@ -1,0 +1,1 @@
+"""Providers' batches, outages and failed calls."""

@@ -1,0 +1,1 @@
+"""The general forms in which the ledger stores data."""

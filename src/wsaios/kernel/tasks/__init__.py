@@ -1,0 +1,1 @@
+"""Tasks, and the values that decide when they run."""

@@ -1,0 +1,88 @@
+"""Pipelines of handlers: each result is the argument of the next handler, which has a bounded queue."""
+
+from typing import Any, Final, Literal, get_args
+
+import msgspec
+
+from wsaios.kernel.storage.batch_meta import Meta
+
+BUFFER: Final = 1000
+MAX_BUFFER: Final = 1_000_000
+Overflow = Literal["wait", "reject", "drop_oldest"]
+OVERFLOWS: Final[tuple[Overflow, ...]] = get_args(Overflow)
+
+
+class Stage(msgspec.Struct, frozen=True):
+    """A pipeline stage: a handler that is called with each result of the previous handler.
+
+    The stage holds at most `buffer` rows of a batch, counting running rows but not paused ones. When it is full,
+    `overflow` applies: ``"wait"`` holds back the previous handler, ``"reject"`` fails the new row, and
+    ``"drop_oldest"`` cancels the oldest row that is waiting at this stage.
+    """
+
+    handler: str
+    buffer: int = BUFFER
+    overflow: Overflow = "wait"
+
+
+class Queue(msgspec.Struct):
+    """The row counts of a batch at one pipeline stage.
+
+    Attributes:
+        rows: Rows at this stage.
+        coming: Rows running in the previous handler.
+        lost: Rows that this stage rejected or dropped.
+        paused: How many of `rows` are paused. They use no buffer space, because a pause can last indefinitely.
+    """
+
+    handler: str
+    buffer: int
+    overflow: Overflow
+    rows: int = 0
+    coming: int = 0
+    lost: int = 0
+    paused: int = 0
+
+    @property
+    def taken(self) -> int:
+        """The number of rows that occupy the buffer."""
+        return self.rows - self.paused
+
+    @property
+    def room(self) -> int:
+        """The number of rows that may start in the previous handler."""
+        return max(0, self.buffer - self.taken - self.coming) if self.overflow == "wait" else self.buffer
+
+    def least(self, size: int) -> int:
+        """Return how much `room` is needed before a micro-batch of `size` rows starts in the previous handler."""
+        busy = self.taken + self.coming > 0
+        return max(1, min(size, self.buffer) // 2) if busy else 1
+
+
+def put_stages(meta: Meta, stages: tuple[Stage, ...]) -> None:
+    """Add an empty queue for each stage to the metadata of a new batch."""
+    if stages:
+        meta["then"] = [Queue(stage.handler, stage.buffer, stage.overflow) for stage in stages]
+
+
+def queues(meta: Meta) -> list[Queue]:
+    """Return a batch's stage queues in order; the list is empty if the batch has a single handler."""
+    stored: Any = meta.get("then")
+    if not stored:
+        return []
+    if type(stored[0]) is not Queue:
+        stored = meta["then"] = msgspec.convert(stored, list[Queue])
+    queued: list[Queue] = stored
+    return queued
+
+
+def queue_of(meta: Meta, handler: str) -> Queue | None:
+    """Return the queue that feeds `handler`, or None if it is the first handler."""
+    return next((queue for queue in queues(meta) if queue.handler == handler), None)
+
+
+def queue_after(meta: Meta, handler: str) -> Queue | None:
+    """Return the queue that receives the results of `handler`, or None if it is the last handler."""
+    chain = queues(meta)
+    index = next((index for index, queue in enumerate(chain, 1) if queue.handler == handler), 0)
+    return chain[index] if index < len(chain) else None

@@ -1,0 +1,1 @@
+"""Workflow runs, their rollouts and their triggers."""

@@ -1,0 +1,1 @@
+"""Change the order of work that is already waiting or running."""

@@ -1,0 +1,1 @@
+"""Caps and quotas on tokens and cost, as dispatch checks them."""

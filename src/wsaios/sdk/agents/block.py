@@ -1,0 +1,279 @@
+"""The `durable` block, which connects clients and marked tools to the steps of a handler."""
+
+import asyncio
+import logging
+import threading
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final, TypeVar
+from uuid import UUID
+
+from wsaios.engines.invoke.blocking import cancel_when, is_on_event_loop
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import journal_of
+from wsaios.engines.invoke.durable.caught_failures import fail_running_steps, step_depth
+from wsaios.engines.invoke.durable.errors import Origin, from_step
+from wsaios.engines.invoke.durable.journal import Journal
+from wsaios.engines.invoke.durable.step_loop import StepLoop
+from wsaios.engines.invoke.leader import runs_calls
+from wsaios.engines.invoke.warned import should_warn
+from wsaios.engines.local.slot_release import CALL
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.tasks.task import ModelSpec
+from wsaios.sdk.agents.bypasses import REMEDY, ReceivedIds, may_have_other_answers
+from wsaios.sdk.agents.given_up import UnansweredRequests
+from wsaios.sdk.agents.matching import Matching, label_of
+from wsaios.sdk.agents.rejections import rejected_steps
+from wsaios.sdk.agents.turns import OpenTurns
+from wsaios.sdk.agents.unused_approvals import check_approvals_were_used
+
+T = TypeVar("T")
+E = TypeVar("E", bound=Exception)
+
+
+@dataclass
+class CallState:
+    """What the blocks of one call share.
+
+    Attributes:
+        models: The declared models that it has asked for, by name.
+        callers: Who has made the tool calls that look alike, by what they have in common.
+        answer_ids: The id of each answer, by the stored name of its request.
+        received_ids: All the ids inside those answers.
+        asked_tools: The stored names of the tool calls that an answer has asked for.
+        records_for_retry: As in `ClientState`.
+    """
+
+    open_blocks: int = 0
+    matching: Matching = field(default_factory=Matching)
+    models: dict[str, ModelSpec] = field(default_factory=dict)
+    open_turns: OpenTurns = field(default_factory=OpenTurns)
+    callers: dict[str, Any] = field(default_factory=dict)
+    answer_ids: dict[str, object] = field(default_factory=dict)
+    received_ids: ReceivedIds = field(default_factory=ReceivedIds)
+    asked_tools: set[str] = field(default_factory=set)
+    records_for_retry: list[str] = field(default_factory=list)
+
+    async def check_at_return(self, journal: Journal) -> None:
+        """Check the approvals. That has to wait until now, because any later block could make an approved call."""
+        await check_approvals_were_used(journal, self.matching)
+
+
+_BLOCK: Final[ContextVar["Block | None"]] = ContextVar("wsaios_clients_block", default=None)
+_calls_lock: Final = threading.Lock()
+
+
+class Block:
+    """One `durable` block.
+
+    Attributes:
+        conversation: The label of its conversation, if it has one.
+        conversations: That label, after those of the blocks around it.
+        outermost: The outermost block around it, or itself.
+        asking: For each request in progress, the step of the tool that sends it, or else an empty string.
+        peak_requests: The most requests that have been in progress at one time.
+        displaced: The stored names of the positions that now have another message, by their earlier content.
+        failure: An error that must end the block, even if a framework catches it.
+    """
+
+    def __init__(self, context: Context, conversation: str | None, *, stream: bool) -> None:
+        self.context = context
+        self.conversation = None if conversation is None else label_of(conversation)
+        self.stream = stream
+        self.asking: list[str] = []
+        self.peak_requests = 0
+        self.displaced: dict[tuple[str, ...], str] = {}
+        self.unanswered = UnansweredRequests()
+        self.failure: Exception | None = None
+        self.is_open = True
+        self._is_used = False
+        self._steps_around = step_depth()
+        with _calls_lock:
+            self.journal = journal_of(context)
+            self.call = self.journal.clients if isinstance(self.journal.clients, CallState) else CallState()
+            self.journal.clients = self.call
+            outer = _BLOCK.get()
+            self._outer = outer if outer is not None and outer.call is self.call else None
+            self.outermost: Block = self if self._outer is None else self._outer.outermost
+            around = () if self._outer is None else self._outer.conversations
+            self.conversations: tuple[str, ...] = around if self.conversation is None else (*around, self.conversation)
+            if self.conversation in self.call.matching.conversations:
+                reason = f"the task has already had a block for {conversation!r:.80}; use one block, or another name"
+                raise self.fail(InvalidInput("conversation", reason))
+            if self.conversation is not None:
+                self.call.matching.conversations.add(self.conversation)
+            self.loop = self.journal.step_loop = self._choose_loop()
+            self.call.open_blocks += 1
+
+    def _choose_loop(self) -> StepLoop:
+        """Return the loop of the open blocks, or else that of the handler, that of the calling code, or a new one."""
+        shared = self.journal.step_loop
+        handler_loop = self.journal.handler_loop
+        if shared is None:
+            return StepLoop(handler_loop or (asyncio.get_running_loop() if is_on_event_loop() else None))
+        if handler_loop is None and self._outer is None and not (shared.has_thread or shared.is_current()):
+            # That loop may end before this block does.
+            reason = "a block is open on another thread's event loop; open one around the code that starts the threads"
+            raise self.fail(InvalidInput("durable()", reason))
+        return shared
+
+    def scope(self) -> str:
+        """Return the stored name of the step whose function the current code runs in; empty outside any step."""
+        return self.journal.stored_name("_").rpartition("/")[0]
+
+    def fail(self, error: E) -> E:
+        """Return an error that fails the task, and that this block and those around it raise again if it is caught.
+
+        The steps inside the block that the current code runs in fail with it too. Parallel ones keep their results.
+        """
+        self.journal.mark_final(error)
+        self.failure = self.failure or error
+        fail_running_steps(error, self._steps_around)
+        return error if self._outer is None else self._outer.fail(error)
+
+    def use(self) -> None:
+        """Note that a request or a tool call begins. Raise the block's `failure` instead, if it has one."""
+        self._is_used = True
+        if self.failure is not None:
+            raise self.fail(self.failure)
+        if self._outer is not None:
+            self._outer.use()
+
+    def block_on(self, work: Callable[[], Awaitable[T]], user: str, remedy: str) -> T:
+        """Block the calling thread for `work`. On the event loop of the steps, fail with the `remedy`."""
+        if self.loop.is_current():
+            raise self.fail(InvalidInput(user, f"it would block the handler's event loop; {remedy}"))
+        return self.loop.block_on(work)
+
+    async def until_stopped(self, wait: Coroutine[Any, Any, T]) -> T:
+        """Await a child or an event. The wait ends with the call, which the lane does only for the handler's task."""
+        if self.journal.handler_loop is not None or self.journal.is_stopped():
+            return await wait
+        task = asyncio.create_task(wait)
+        cancel_when(self.journal.is_stopped, task)
+        return await task
+
+    def warn(self, problem: str) -> None:
+        """Log a warning, once in this process for each handler."""
+        handler = self.journal.handler
+        if should_warn("durable block", handler, problem):
+            task = self.context.task_id
+            extra = {"task": task, "handler": handler}
+            logging.getLogger("wsaios.tasks").warning("task %s of %s %s", task, handler, problem, extra=extra)
+
+    def check_used(self) -> None:
+        """Warn if the block is unused, or if it has only run tools and the call has asked no model in any other way."""
+        if self._is_used:
+            is_bypassed = not (self.call.models or may_have_other_answers(self.journal))
+        else:
+            is_bypassed = not self.journal.earlier.ended
+        if is_bypassed:
+            self.warn(f"sent no request through its durable() block. {REMEDY}")
+
+    def discard_rejected_answers(self, error: Exception) -> None:
+        """Have the next attempt ask again for the answers that `error` rejects, unless the function catches it."""
+        if not (steps := rejected_steps(error, self.call.answer_ids.copy())):
+            return
+        blame = partial(self.journal.blame, error, steps)
+
+        async def blame_on_loop() -> None:
+            blame()
+
+        if self.loop.is_current():
+            blame()
+        else:
+            self.loop.block_on(blame_on_loop)
+
+    def close(self) -> None:
+        """End the block. Only after the last one is it certain that no parallel branch needs a stored answer."""
+        self.is_open = False
+        with _calls_lock:
+            self.call.open_blocks -= 1
+            if self.call.open_blocks:
+                return
+            self.journal.step_loop = None
+        self.loop.close()
+        if change := self.call.matching.change_in_request(self.journal.earlier):
+            self.warn(
+                f"paid for a request again, because {change} had changed when the function started again. Get changing "
+                "values in a step, create sessions and checkpointers inside the handler, or name the conversation with "
+                "durable(context, conversation=NAME)"
+            )
+            if calls := self.call.matching.unreached_calls(self.journal.earlier):
+                _, call = calls[0]
+                tool = call["tool"]
+                self.warn(f"has not reached an earlier call of the tool {tool!r} again, which may have had its effect")
+
+
+@contextmanager
+def durable(context: Context, *, conversation: str | int | UUID | None = None, stream: bool = False) -> Iterator[None]:
+    """Store the model requests and the marked tool calls in this block as steps of the handler with this `context`.
+
+    When the handler starts again, an identical request gets its stored answer. A changed one is bought again, with a
+    warning. If a cap or a safety check stops a request or a tool, the block raises that error, even if the code inside
+    it has caught it.
+
+    Args:
+        context: The handler's context.
+        conversation: Declares that the block is one conversation, whose requests are matched by position. They must not
+            overlap, except inside marked tools that the model has asked for. The name must be unique in the task, and
+            the same at each start.
+        stream: Whether to show the answers as the task's live text; see `Task.stream`.
+
+    Raises:
+        TaskFailed: a `max_cost` was reached. Its kind is ``MaxCostReached``.
+        InvalidInput: a request cannot be passed on as it is, or a tool's call is not safe.
+    """
+    if not isinstance(context, Context):
+        raise _final(InvalidInput("context", f"must be the Context of a handler, not {type(context).__name__}"))
+    if conversation == "" or isinstance(conversation, bool) or not isinstance(conversation, str | int | UUID | None):
+        reason = f"must be a non-empty string, an int or a UUID, not {conversation!r:.80}"
+        raise _final(InvalidInput("conversation", reason))
+    if not isinstance(stream, bool):
+        raise _final(InvalidInput("stream", f"must be True or False, not {stream!r:.80}"))
+    block = Block(context, None if conversation is None else str(conversation), stream=stream)
+    token = _BLOCK.set(block)
+    try:
+        yield
+    except Exception as error:
+        block.call.records_for_retry += block.unanswered.records_after(error)
+        if block.failure is None:
+            block.discard_rejected_answers(error)
+            raise
+    finally:
+        _BLOCK.reset(token)
+        block.close()
+    if block.failure is not None:
+        raise block.failure
+    block.check_used()
+
+
+def is_outside_scheduler() -> bool:
+    """Return whether the current code cannot belong to a handler, as in a unit test."""
+    return _BLOCK.get() is None and CALL.get() is None and not runs_calls()
+
+
+def current_block(user: str, *, is_tool: bool = False) -> Block:
+    """Return the block of the current code, for a request or a tool call. Errors name that `user`."""
+    block = _BLOCK.get()
+    if block is None or not block.is_open:
+        reason = "it can only be used inside `with durable(context):` in a handler"
+        if block is not None:
+            reason += ", and that block has ended; wait for the agent, or read its stream, inside the block"
+        elif not is_on_event_loop():
+            reason += "; to take the block into a thread, run its function with contextvars.copy_context().run"
+        if is_tool:
+            # Frameworks pass a tool's exception to the model, and carry on.
+            logging.getLogger("wsaios.tasks").error("the tool %r has not run: %s", user, reason)
+        raise _final(InvalidInput(user, reason))
+    block.use()
+    return block
+
+
+def _final(error: E) -> E:
+    """Mark an error outside any block, so that the current task, if there is one, is not retried."""
+    call = CALL.get()
+    return error if call is None else from_step(error, Origin(call[1].attempts[0].task, (), final=True))

@@ -1,0 +1,135 @@
+"""Read a client's HTTP request, and refuse whatever the declared model would drop or the ledger must not hold."""
+
+import os
+from functools import cache
+from importlib.util import find_spec
+from typing import Any, Final, NamedTuple
+from urllib.parse import parse_qsl
+
+import msgspec
+
+from wsaios.config.sections.models import ANTHROPIC
+from wsaios.inference.endpoints.connections import header_digest, url_digest, version_digest
+from wsaios.inference.endpoints.providers import PROVIDERS
+from wsaios.inference.formats.requests import CHAT
+from wsaios.inference.messages_api.to_chat import chat_request, check_answerable
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.tasks.task import ModelSpec
+from wsaios.sdk.agents.credentials import refuse_credentials
+from wsaios.sdk.agents.http_library import httpx
+from wsaios.sdk.agents.routes import ROUTES, Route
+
+KEY_HEADERS: Final = ("authorization", "x-api-key", "api-key")
+_OWN_HEADERS: Final = frozenset(
+    {
+        *KEY_HEADERS,
+        *("host", "accept", "accept-encoding", "connection", "content-length", "content-type", "user-agent"),
+        *("traceparent", "tracestate", "baggage", "sentry-trace"),
+    }
+)
+_OWN_HEADER_PREFIXES: Final = ("x-stainless-", "x-datadog-")
+"""These headers and `_OWN_HEADERS` describe the client, its connection or its trace, and ask nothing of the model."""
+_VERSION_HEADER: Final = "anthropic-version"
+_REFUSED: Final = {
+    "background": "is not supported; leave it out, since the request already runs as a task of its own",
+    "thread": "is not supported; send the whole conversation, as tool_runner() does if you pass it thread=False",
+}
+
+
+class ModelRequest(NamedTuple):
+    """A request to one of the supported APIs.
+
+    Attributes:
+        body: What was sent, without the fields in `streaming`.
+        streaming: ``stream`` and ``stream_options``, which affect only how the answer is delivered.
+    """
+
+    route: Route
+    model: str
+    body: dict[str, Any]
+    streaming: dict[str, Any]
+
+
+def read_request(sent: httpx.Request) -> ModelRequest:
+    """Decode a request. Raises `InvalidInput` if it is not for a model, or holds a credential."""
+    path = sent.url.path
+    route = next((route for route in ROUTES if path.endswith(route.path_end)), None)
+    if route is None or sent.method != "POST":
+        *names, last_name = (supported.name for supported in ROUTES)
+        reason = (
+            f"{sent.method} {path:.200} is not supported, only {', '.join(names)} and {last_name}; "
+            "send it with an ordinary client, inside a step"
+        )
+        raise InvalidInput("request", reason)
+    try:
+        body = msgspec.json.decode(sent.content, type=dict[str, Any])
+    except msgspec.MsgspecError as error:
+        raise InvalidInput("request", f"its body is not a JSON object: {error}") from None
+    model = body.get("model")
+    if not (isinstance(model, str) and model):
+        raise InvalidInput("model", "pass the name of a model that is declared with add_model or in wsaios.toml")
+    for name, reason in _REFUSED.items():
+        if body.get(name):
+            raise InvalidInput(name, reason)
+    refuse_credentials(body)
+    streaming: dict[str, Any] = {name: body.pop(name) for name in ("stream", "stream_options") if name in body}
+    return ModelRequest(route, model, body, streaming)
+
+
+def check_connection(sent: httpx.Request, request: ModelRequest, spec: ModelSpec) -> None:
+    """Raise `InvalidInput` if the client has a URL, a query or a header that the declared model lacks."""
+    declaration = f"the declaration of the model {request.model!r}"
+    provider = PROVIDERS[request.route.provider]
+
+    def refusal(field: str, reason: str) -> InvalidInput:
+        return InvalidInput(field, reason)
+
+    declared = spec.connections or ()
+    path = sent.url.path.removesuffix(request.route.url.removeprefix("/v1"))
+    server = f"{sent.url.scheme}://{sent.url.netloc.decode()}{path}"
+    # A client that was given no URL leaves the choice to the declaration.
+    defaults = (f"https://{provider.host}", os.environ.get(provider.url_variable, ""))
+    if url_digest(server) not in {*declared, *map(url_digest, defaults)}:
+        reason = f"the client's {server:.200} is not in {declaration}; declare a model with that base_url"
+        raise refusal("base_url", reason)
+    for name, value in parse_qsl(sent.url.query.decode(), keep_blank_values=True):
+        # Anthropic's client adds `beta` for its beta methods, whose features are in a header.
+        if (name, value) != ("beta", "true") and version_digest(name, value) not in declared:
+            reason = f"{name:.200} cannot be passed on; move it from the client to the base_url in {declaration}"
+            raise refusal("extra_query", reason)
+    for header, value in sent.headers.items():
+        if header in _OWN_HEADERS or header.startswith(_OWN_HEADER_PREFIXES):
+            continue
+        if header == _VERSION_HEADER and value in _default_versions():
+            continue
+        variables = (variable for variable, content in os.environ.items() if content.strip() == value)
+        if not any(header_digest(header, variable) in declared for variable in variables):
+            reason = f"the header {header!r:.80} cannot be passed on; move it to headers_env in {declaration}"
+            raise refusal("headers", reason)
+
+
+@cache
+def _default_versions() -> frozenset[str]:
+    """Return the versions of Anthropic's API that the program has not chosen: ours, and that of the package."""
+    versions = {PROVIDERS[ANTHROPIC].headers[_VERSION_HEADER]}
+    if find_spec("anthropic") is not None:
+        from anthropic import Anthropic  # noqa: PLC0415  # it is optional, and slow to import
+
+        unconnected = httpx.Client(transport=httpx.BaseTransport(), trust_env=False)
+        versions.add(str(Anthropic(api_key="unused", http_client=unconnected).default_headers[_VERSION_HEADER]))
+    return frozenset(versions)
+
+
+def child_arguments(request: ModelRequest, spec: ModelSpec) -> dict[str, Any]:
+    """Return the arguments of the model's task. Raises `InvalidInput` if a part of the request would be left out."""
+    if not request.route.is_translated:
+        return {"url": request.route.url, "body": request.body}
+    chat = chat_request(request.body, spec.chat_model)
+    check_answerable(request.body, chat)
+    if chat.left_out:
+        reason = (
+            f"the model {request.model!r} cannot be given {', '.join(chat.left_out):.200}; leave that out, or send "
+            "this request with an ordinary client, inside a step"
+        )
+        raise InvalidInput("request", reason)
+    return {"url": CHAT, "body": chat.body}

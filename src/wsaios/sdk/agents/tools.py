@@ -1,0 +1,315 @@
+"""Make the calls of a tool steps."""
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial, wraps
+from typing import Any, Final, ParamSpec, TypeVar, get_args, get_origin, overload
+from uuid import uuid4
+
+import msgspec
+
+from wsaios.definitions.calls import seconds
+from wsaios.engines.invoke.durable.exceptions import keep_texts
+from wsaios.engines.invoke.durable.journal import Journal
+from wsaios.engines.invoke.signatures.annotations import return_type
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.kernel.codec.records import fields_of
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CHANGED_CONTEXT, RETURNED_OBJECT
+from wsaios.sdk.agents.approvals import show_of, wait_for_denial
+from wsaios.sdk.agents.block import Block, current_block, is_outside_scheduler
+from wsaios.sdk.agents.matching import CATCH_UP_S, note
+from wsaios.sdk.agents.running_steps import enter_step
+from wsaios.sdk.agents.snapshots import snapshot
+from wsaios.sdk.agents.tool_arguments import ToolArguments, paths_in, read_arguments
+from wsaios.sdk.agents.tool_names import Identity, ToolNames
+
+P = ParamSpec("P")
+T = TypeVar("T")
+_KEY: Final[ContextVar[str | None]] = ContextVar("wsaios_clients_key", default=None)
+"""The idempotency key of the innermost tool call that the current code runs in."""
+
+
+@overload
+def step(function: Callable[P, T], /) -> Callable[P, T]: ...
+
+
+@overload
+def step(*, approval: bool = False, timeout_s: float | None = None) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
+
+
+def step(function: Any = None, /, *, approval: bool = False, timeout_s: float | None = None) -> Any:
+    """Decorate a tool so that each call is a step, and is not repeated when the handler starts again.
+
+    Put it directly above the function, below the framework's decorator. The signature and the docstring stay as they
+    are. Call the tool inside a `durable` block. Its result is stored as for `Context.step`, so annotate the return type
+    unless it is plain JSON. In a process that runs no scheduler or worker, such as a unit test, a tool that needs no
+    approval is a plain function.
+
+    A call belongs to its named conversation, or else to the request whose answer has asked for it. The task fails if
+    that does not tell two runs apart, or if the handler starts again and makes another call in place of a stored one.
+
+    Args:
+        function: The tool, when the decorator is used without parentheses.
+        approval: Whether each call first waits for an event, ``approve-…``, which shows the tool and its arguments. The
+            data ``true`` or ``{"approved": true}`` approves the call. After any other data the tool does not run, and
+            returns a text that tells the model so, with the ``reason`` in the data.
+        timeout_s: A call is denied if no event comes in this time.
+    """
+    if not isinstance(approval, bool):
+        raise InvalidInput("approval", f"must be True or False, not {approval!r:.80}")
+    if timeout_s is not None:
+        seconds("timeout_s", timeout_s)
+        if not approval:
+            raise InvalidInput("timeout_s", "it limits the wait for an approval, so it needs approval=True")
+    if function is None:
+        return partial(step, approval=approval, timeout_s=timeout_s)
+    tool = _Tool(function, timeout_s, approval=approval)
+
+    @wraps(function)
+    async def call_async(*args: Any, **kwargs: Any) -> Any:
+        if not approval and is_outside_scheduler():
+            with _new_key():
+                return await function(*args, **kwargs)
+        block = current_block(tool.name, is_tool=True)
+        work = partial(tool.call, block, tool.read(args, kwargs), partial(function, *args, **kwargs))
+        return await block.loop.run(work)
+
+    @wraps(function)
+    def call_blocking(*args: Any, **kwargs: Any) -> Any:
+        if not approval and is_outside_scheduler():
+            with _new_key():
+                return function(*args, **kwargs)
+        block = current_block(tool.name, is_tool=True)
+        work = partial(tool.call, block, tool.read(args, kwargs), partial(function, *args, **kwargs))
+        remedy = f"make the tool `async def`, or call it with `await asyncio.to_thread({tool.name}, …)`"
+        return block.block_on(work, tool.name, remedy)
+
+    return call_async if inspect.iscoroutinefunction(function) else call_blocking
+
+
+def idempotency_key() -> str:
+    """Return a key for the running call of a tool that is marked with `step`, to pass to an outside service.
+
+    A tool that was running during a crash runs again, and then gets the same key; see `Context.key`.
+
+    Raises:
+        InvalidInput: no such tool is running.
+    """
+    if (key := _KEY.get()) is None:
+        raise InvalidInput("idempotency_key()", "it can only be used inside a tool that is marked with @step")
+    return key
+
+
+@contextmanager
+def _new_key() -> Iterator[None]:
+    """Provide an idempotency key for a call that is not a step, and so is never repeated."""
+    token = _KEY.set(uuid4().hex)
+    try:
+        yield
+    finally:
+        _KEY.reset(token)
+
+
+@contextmanager
+def _as_step(stored_name: str, key: str) -> Iterator[None]:
+    """Run a tool inside its step. That has a context of its own, so there is nothing to undo."""
+    enter_step(stored_name)
+    _KEY.set(key)
+    try:
+        yield
+    except Exception as error:
+        # The model is told the error, so a text that differs after a restart would change the next request.
+        keep_texts(error)
+        raise
+
+
+class _Tool:
+    """A function that is marked with `step`."""
+
+    def __init__(self, function: Callable[..., Any], timeout_s: float | None, *, approval: bool) -> None:
+        if not inspect.isroutine(function):
+            reason = f"it is a {type(function).__name__}; put @step directly above the function, below other decorators"
+            raise InvalidInput("function", reason)
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise InvalidInput("function", "a generator has no result to store; return a list instead")
+        self._names = ToolNames(function)
+        self.name = self._names.tool
+        self._function = function
+        self._signature = inspect.signature(function)
+        self._approval = approval
+        self._timeout_s = timeout_s
+
+    def read(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> ToolArguments:
+        """Return the arguments of a call. Raises `TypeError` if they do not fit."""
+        return read_arguments(self._signature.bind(*args, **kwargs))
+
+    async def call(self, block: Block, arguments: ToolArguments, body: Callable[[], Any]) -> Any:
+        """Return the stored result of a call, or else run it once it is approved."""
+        if arguments.lookalikes:
+            await block.journal.load_earlier()
+            if self._names.is_stored(block, earlier_arguments := arguments.as_in_0_14()):
+                arguments = earlier_arguments
+        with self._names.identify(block, arguments) as identity:
+            name = block.call.matching.next_name(block.journal, identity.stem)
+            if identity.asked is not None:
+                block.call.asked_tools.add(block.journal.stored_name(name))
+            if (denial := await self._admit(block, name, identity, arguments)) is not None:
+                return self._as_result(denial)
+            try:
+                return await self._run(block, name, arguments, body)
+            except (GiveUp, InvalidInput) as error:
+                # A framework would tell the model that the tool has failed, and the model would call it again.
+                if isinstance(error, GiveUp) or block.journal.is_final(error):
+                    block.fail(error)
+                raise
+
+    async def _admit(self, block: Block, name: str, identity: Identity, arguments: ToolArguments) -> str | None:
+        """Check a call, and store that it was made, before it can have an effect. Return the text of a denial."""
+        journal = block.journal
+        approval = journal.stored_name(APPROVE + name)
+        beginning = journal.stored_name(BEGIN + name)
+        block.call.matching.reach(approval)
+        block.call.matching.reach(beginning)
+        earlier = await journal.load_earlier()
+        has_ended = journal.stored_name(name) in earlier.ended
+        if has_ended:
+            self._check_stored_result(block, journal.stored_name(name))
+        elif approval not in earlier and beginning not in earlier:
+            await self._check_new_call(block, identity)
+        if self._approval:
+            # It is too late to ask about a call that ran before a deploy added the approval.
+            needs_approval = approval in earlier or not has_ended
+        else:
+            # A call that asked before a deploy removed the approval may have been denied.
+            needs_approval = beginning not in earlier and await _has_decision(journal, APPROVE + name)
+        denial = None
+        if needs_approval:
+            if approval not in earlier:
+                _suggest_name(block)
+            denial = await self._ask(block, name, arguments.shown(identity.asked, is_renamed=identity.is_renamed))
+        else:
+            await block.context.step(BEGIN + name, note)
+        if denial is None:
+            # A parallel call may have failed the block meanwhile.
+            block.use()
+        return denial
+
+    async def _ask(self, block: Block, name: str, shown: dict[str, Any]) -> str | None:
+        """Wait for a person's decision, as `wait_for_denial` does."""
+        show = show_of(self.name, shown, msgspec.json.encode(shown).decode())
+        return await block.until_stopped(wait_for_denial(block.context, APPROVE + name, show, self._timeout_s))
+
+    def _as_result(self, denial: str) -> object:
+        """Return a denial, as a pair for a tool that returns its content and an artifact, as LangChain's can."""
+        kind = return_type(self._function)
+        match get_args(kind):
+            case (_, artifact) if get_origin(kind) is tuple and artifact is not Ellipsis:
+                return denial, None
+        return denial
+
+    def _check_stored_result(self, block: Block, stored_name: str) -> None:
+        ended = block.journal.earlier.ended
+        if stored_name + CHANGED_CONTEXT in ended:
+            reason = (
+                "it changed its context, which is not stored, so the change was lost when the function started again. "
+                "Have the tool return its data, or keep the data in a database"
+            )
+            raise block.fail(InvalidInput(self.name, reason))
+        if stored_name + RETURNED_OBJECT in ended and return_type(self._function) is Any:
+            raise block.fail(self._needs_annotation("TYPE"))
+
+    async def _check_new_call(self, block: Block, identity: Identity) -> None:
+        """Fail if a call that no earlier start has made takes the place of one that it has made."""
+        earlier = block.journal.earlier
+        conversation = block.conversations[-1] if block.conversations else None
+        with block.journal.working():
+            missed = await block.call.matching.missed_call(earlier, self.name, conversation)
+        if missed is None:
+            return
+        if change := block.call.matching.change_in_request(earlier):
+            cause = f"{change} changed in a request, so the model answered anew. Get changing values in a step"
+        else:
+            values = ", ".join(["an argument", *paths_in(identity.run_values)])
+            cause = (
+                f"the requests were the same, so one of these changed: {values:.300}; or else a parallel branch took "
+                f"over {CATCH_UP_S:g} s to reach that step. Get changing values, and do slow work, in steps"
+            )
+        reason = (
+            f"it would run again with other arguments, or for another request, than in the step {missed!r}: when the "
+            f"function started again, {cause}, or name each run with durable(context, conversation=NAME). To run the "
+            "tool anyway, even if that repeats its effect, replay the task from that step"
+        )
+        raise block.fail(InvalidInput(self.name, reason))
+
+    async def _run(self, block: Block, name: str, arguments: ToolArguments, body: Callable[[], Any]) -> Any:
+        stored_name = block.journal.stored_name(name)
+        key = block.context.key(name)
+        before = snapshot(arguments.contexts())
+        results = []
+
+        # The step takes the type of its result from the tool's annotation.
+        @wraps(self._function)
+        def run_blocking() -> Any:
+            with _as_step(stored_name, key):
+                results.append(body())
+            return results[0]
+
+        @wraps(self._function)
+        async def run_async() -> Any:
+            with _as_step(stored_name, key):
+                results.append(await body())
+            return results[0]
+
+        is_async = inspect.iscoroutinefunction(self._function)
+        result = await block.context.step(name, run_async if is_async else run_blocking)
+        if not results:
+            return result
+        if snapshot(arguments.contexts()) != before:
+            await block.context.step(name + CHANGED_CONTEXT, note)
+        if return_type(self._function) is Any and (kind := _record_type(results[0])):
+            # The result is stored, so the tool need not run again once it has the annotation.
+            await block.context.step(name + RETURNED_OBJECT, note)
+            raise block.fail(self._needs_annotation(kind))
+        return result
+
+    def _needs_annotation(self, kind: str) -> InvalidInput:
+        reason = f"its result would become dicts and lists; annotate the tool with `-> {kind}`, and replay the task"
+        return InvalidInput(self.name, reason)
+
+
+async def _has_decision(journal: Journal, event: str) -> bool:
+    """Return whether an approval that an earlier start has asked for has timed out or has an answer, read or not."""
+    stored_name = journal.stored_name(event)
+    if stored_name in journal.earlier.open_approvals:
+        return bool(await journal.poll_event(stored_name, event))
+    return stored_name in journal.earlier.ended
+
+
+def _suggest_name(block: Block) -> None:
+    """Warn about an unnamed block that asks for an approval, if its requests would also work with a name."""
+    if block.conversation is None and block.peak_requests == 1:
+        block.warn(
+            "asks for an approval in a block without a name, so it fails if its prompt changes during the wait, as "
+            "with a new date or a deploy. With durable(context, conversation=NAME), it would survive a changed prompt; "
+            "use one block for each customer or ticket, and name it after that"
+        )
+
+
+def _record_type(result: object) -> str:
+    """Name the type of a result that is or holds a dataclass, a model or a tuple; empty for plain JSON."""
+    if type(result) is tuple:
+        return f"tuple[{', '.join(_record_type(item) or type(item).__name__ for item in result) or '()'}]"
+    if isinstance(result, list):
+        return next((f"list[{kind}]" for kind in map(_inner_type, result) if kind), "")
+    if isinstance(result, dict):
+        return next((f"dict[str, {kind}]" for kind in map(_inner_type, result.values()) if kind), "")
+    return "" if fields_of(result) is None else type(result).__name__
+
+
+def _inner_type(item: object) -> str:
+    """Do as `_record_type`, but let a tuple of plain values, such as a row of a query, become a list."""
+    is_plain_row = isinstance(item, tuple) and not any(map(_inner_type, item))
+    return "" if is_plain_row else _record_type(item)

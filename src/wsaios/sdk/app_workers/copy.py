@@ -1,0 +1,146 @@
+"""`Copy`: makes an application's scheduler one of several that share its work."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Any, Final
+
+from wsaios.bootstrap.log import StderrLog
+from wsaios.kernel.errors import InvalidInput, LedgerOwned
+from wsaios.kernel.message import option
+from wsaios.ledger.leadership import COPY_OF
+from wsaios.ledger.location import locate
+from wsaios.sdk.app_workers.application import Application, handlers_by_lane
+from wsaios.sdk.app_workers.idle_warning import IdleWarning
+from wsaios.sdk.app_workers.relay import Relay
+from wsaios.sdk.app_workers.worker_process import WorkerProcess
+from wsaios.sdk.app_workers.worker_setup import DRAINED, WorkerSetup
+from wsaios.sdk.embedded.scheduler import Scheduler, view_of
+from wsaios.sdk.lane_worker import new_worker_id
+from wsaios.system import features
+
+_RESTART_WAITS_S: Final = (0.0, 1.0, 2.0, 5.0, 10.0, 30.0)
+"""The waits before a worker is restarted, by the number of workers in a row that ended before they could serve."""
+_POLL_S: Final = 0.05
+_LAST_REPORTS_S: Final = 1.0
+"""How long the leader waits beyond the grace period for the last messages of draining workers."""
+
+
+def why_alone(scheduler: Scheduler) -> str | None:
+    """Return why no other copy can share this scheduler's work, or None if they can."""
+    location = locate(scheduler.url)
+    if features.REMOTE_WORKER in features.UNAVAILABLE:
+        return "Windows runs only one worker of an application; for more, use Linux or WSL"
+    if not location.remote and location.path is None:
+        return "a ledger in memory has only one worker"
+    return None
+
+
+async def start_alone(scheduler: Scheduler, reason: str) -> None:
+    """Start a scheduler that runs all tasks itself. If the ledger has an owner, give `reason` in the error or log."""
+    try:
+        await scheduler.start()
+    except LedgerOwned as error:
+        raise LedgerOwned(error.ledger, error.owner, reason) from error
+    if scheduler.on_standby:
+        view_of(scheduler).log.warning("this worker runs no task until it takes over", reason=reason)
+
+
+class Copy:
+    """Keeps a worker process beside a scheduler. Create it before the scheduler starts.
+
+    Raises:
+        InvalidInput: the scheduler's settings do not allow copies.
+    """
+
+    def __init__(self, scheduler: Scheduler, application: Application) -> None:
+        self._view = view = view_of(scheduler)
+        if not view.serves:
+            raise InvalidInput(option("app"), "its Scheduler has Settings(serves=False), so no worker could reach it")
+        self._url = scheduler.url
+        self._application = application
+        self._grace_s = view.grace_s
+        self._lanes = handlers_by_lane(view)
+        self._relay = Relay(scheduler.url, view.log.warning)
+        self._sharing = view.share_work(self._relay, COPY_OF + application.name)
+        self._worker: WorkerProcess | None = None
+        self._runs: dict[WorkerProcess, asyncio.Task[int]] = {}
+        """The current worker, and those before it that were still finishing their calls when it started."""
+        self._stopping = asyncio.Event()
+
+    def is_ready(self) -> bool:
+        """Return whether this copy reaches its ledger, and has a worker that takes calls if it needs one."""
+        has_worker = not self._lanes or (self._worker is not None and self._worker.takes_calls)
+        return has_worker and not self._stopping.is_set() and self._view.is_ready()
+
+    @asynccontextmanager
+    async def working(self, on_drained: Callable[[], None]) -> AsyncIterator[None]:
+        """Run the worker during the block, and drain it afterwards. The scheduler must run for all that time.
+
+        `on_drained` is called if the worker stops for good by itself, as after ``wsaios worker drain``.
+        """
+        if not self._lanes and self._view.role() == "standby":
+            reason = "the application has no functions of its own, and models run only in the leader"
+            self._view.log.warning("this worker runs no task until it takes over", reason=reason)
+        supervising = asyncio.create_task(self._supervise(on_drained))
+        warning = IdleWarning(self._url, self._application.name, self._view, self._relay, self._lanes)
+        checking = asyncio.create_task(warning.run())
+        try:
+            yield
+        finally:
+            checking.cancel()
+            until_s = time.monotonic() + self._grace_s
+            self._stopping.set()
+            for worker in self._runs:
+                worker.drain()
+            await supervising
+            await asyncio.gather(*self._runs.values(), return_exceptions=True)
+            await self._hand_over(until_s)
+
+    async def _supervise(self, on_drained: Callable[[], None]) -> None:
+        """Start a new worker whenever the current one dies or asks to be replaced."""
+        failed_starts = 0
+        while self._lanes and not self._stopping.is_set():
+            setup = WorkerSetup(self._application, new_worker_id(), self._grace_s, StderrLog.redirect is not None)
+            self._worker = worker = WorkerProcess(setup, self._relay, self._view.log)
+            self._sharing.expect_worker(lambda: not worker.lanes)  # noqa: B023  # replaced with the worker
+            self._runs = {earlier: run for earlier, run in self._runs.items() if not run.done()}
+            self._runs[worker] = running = asyncio.create_task(worker.run())
+            ends: list[asyncio.Future[Any]] = [running, worker.replaced]
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            if worker.replaced.done():
+                failed_starts = 0
+                continue
+            try:
+                status: object = running.result()
+            except OSError as error:
+                status = error
+            if status == DRAINED or self._stopping.is_set():
+                on_drained()
+                return
+            failed_starts = 0 if worker.lanes else failed_starts + 1
+            wait_s = _RESTART_WAITS_S[min(failed_starts, len(_RESTART_WAITS_S) - 1)]
+            self._view.log.error("the worker process has ended; restarting it", status=status, again_in_s=wait_s)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stopping.wait(), wait_s)
+
+    async def _hand_over(self, until_s: float) -> None:
+        """As the leader, finish what the next one could not adopt. Other copies go on starting tasks meanwhile."""
+        await self._lead_while(self._is_needed_by_draining_workers, max(until_s, time.monotonic()) + _LAST_REPORTS_S)
+        self._sharing.prepare_to_stop()
+        # A model's call may have started just now, and would be billed twice if it were interrupted.
+        until_s = time.monotonic() + self._grace_s
+        await self._lead_while(self._sharing.has_local_calls, until_s)
+        self._view.set_grace(max(_LAST_REPORTS_S, until_s - time.monotonic()))
+
+    async def _lead_while(self, condition: Callable[[], bool], until_s: float) -> None:
+        while self._view.role() == "owner" and condition() and time.monotonic() < until_s:  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+
+    def _is_needed_by_draining_workers(self) -> bool:
+        """Return whether outcomes are still to come, and no other copy will stay to store them."""
+        workers = self._sharing.workers()
+        if {own.id for own in self._runs} & {worker.id for worker in workers}:
+            return True
+        return bool(workers) and all(worker.state == "draining" for worker in workers)

@@ -1,0 +1,52 @@
+"""The errors of a command whose work the ledger's owner cannot do."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from wsaios.batches.sharing.parents import has_other_provider, is_parent
+from wsaios.bootstrap.ledgers import live_owner
+from wsaios.config.file import read_config
+from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler, WsaiosError
+from wsaios.kernel.message import option
+from wsaios.kernel.tasks.task import MODEL
+from wsaios.ledger.leadership import Holder
+from wsaios.ledger.location import locate
+
+
+def owned(url: str, holder: Holder, advice: str) -> LedgerOwned:
+    """Return the error for a run that cannot use the scheduler which owns its ledger."""
+    other = ", or use another " + option("ledger") + ", which has none of this one's answers"
+    return LedgerOwned(locate(url).name, holder.described(), advice + other)
+
+
+def refuse_other_provider(url: str, holder: Holder) -> None:
+    """Raise `LedgerOwned` if the owner has started this command, and would send its work to another server."""
+    if is_parent(holder) and has_other_provider(holder):
+        raise owned(url, holder, "it started this command, but uses a different server or key; use the same for both")
+
+
+@contextmanager
+def using_owner(url: str, holder: Holder) -> Iterator[None]:
+    """Raise `LedgerOwned` with what to do, if the block finds that the ledger's owner cannot run its batch."""
+    try:
+        yield
+    except UnknownHandler as error:
+        advice = f"it does not have {error.name}, so pick one that it has, add this one to it, stop it"
+        if (name := _declared_name(error.name)) is not None:
+            advice = f"it does not have {error.name}, which wsaios.toml calls {name}, so use that name, stop it"
+        raise owned(url, holder, advice) from error
+    except (LedgerOwned, NoOwner) as error:
+        if live_owner(url) is None:
+            raise
+        raise owned(url, holder, "it doesn't accept other work, so wait until it has finished") from error
+
+
+def _declared_name(handler: str) -> str | None:
+    """Return another name under which the working directory's configuration declares a handler's model."""
+    try:
+        models = read_config(None, Path.cwd()).models
+    except WsaiosError:
+        return None
+    names = (name for name, declared in models.items() if MODEL + name != handler == f"{MODEL}{declared.model}")
+    return next(names, None)

@@ -1,0 +1,253 @@
+"""Submit a task inside the caller's own PostgreSQL transaction, so that it exists only if that commits."""
+
+import sys
+from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import cache
+from typing import Any, Final, Protocol, Unpack, overload
+
+import msgspec
+
+from wsaios.definitions.calls import TaskBuilder, check_name
+from wsaios.definitions.intake import intake_task
+from wsaios.engines.invoke.signatures.registered import resolve_handler
+from wsaios.engines.invoke.signatures.sent_arguments import warn_of_changes
+from wsaios.kernel.codec.hints import encode_hints
+from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, LedgerTooNew, LedgerUnavailable, UnknownTask
+from wsaios.kernel.ids import encode
+from wsaios.kernel.option_types import SubmitOptions
+from wsaios.kernel.tasks.task import NewTask
+from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
+from wsaios.ledger.statements import migrations, oldest_usable
+from wsaios.scheduler.service.submit import Limits
+from wsaios.sdk.client.commit_hook import on_commit
+from wsaios.sdk.client.orm_connections import driver_connection, is_async_wrapper
+from wsaios.sdk.client.own_order_key import refuse_own_order_key
+from wsaios.sdk.client.redirection import redirected_intake
+from wsaios.transport.encoding import plain
+
+_TYPES: Final = ("text", "bytea", "bytea", "bytea", "text", "bigint", "bigint[]")
+_UNDEFINED: Final = {"3F000", "42883", "42P01"}  # undefined schema, function or table
+_UNFINISHED_COPY: Final = "55000"  # raised by the schema's `refuse_half` for an unfinished copy
+_LEDGER: Final = "the connection's database"
+_WRONG_CONNECTION: Final = (
+    "must be the asyncpg or psycopg connection that holds your transaction (with a pool: the result of asyncpg's "
+    "acquire() or psycopg's connection()), or a connection of Django or a session of SQLAlchemy that uses one"
+)
+_PSYCOPG2: Final = "; use psycopg 3 in place of psycopg2 (in SQLAlchemy, begin the URL with postgresql+psycopg://)"
+_NO_TRANSACTION: Final = (
+    "no transaction is open on it, so a rollback could not undo the task; begin one (with Django: "
+    "transaction.atomic()), or submit with a wsaios.Client"
+)
+
+
+class DjangoConnection(Protocol):
+    """What tells Django's connection from the others, for a type checker."""
+
+    in_atomic_block: bool
+
+
+class Submitted(str):
+    """The id of a submitted task. Awaiting it is allowed, and returns the same id."""
+
+    __slots__ = ()
+
+    def __await__(self) -> Generator[None, None, str]:
+        """Return the id without suspending."""
+        yield from ()
+        return str(self)
+
+
+@overload
+def submit_in(
+    connection: AbstractContextManager[Any] | DjangoConnection,  # only blocking connections match this
+    handler: str | Callable[..., Any],
+    arguments: Mapping[str, object] | None = None,
+    /,
+    *,
+    schema: str = SCHEMA,
+    **options: Unpack[SubmitOptions],
+) -> Submitted: ...
+
+
+@overload
+def submit_in(
+    connection: Any,
+    handler: str | Callable[..., Any],
+    arguments: Mapping[str, object] | None = None,
+    /,
+    *,
+    schema: str = SCHEMA,
+    **options: Unpack[SubmitOptions],
+) -> Coroutine[Any, Any, str]: ...
+
+
+def submit_in(
+    connection: Any,
+    handler: str | Callable[..., Any],
+    arguments: Mapping[str, object] | None = None,
+    /,
+    *,
+    schema: str = SCHEMA,
+    **options: Unpack[SubmitOptions],
+) -> str | Coroutine[Any, Any, str]:
+    """Submit one task inside the open transaction of a PostgreSQL connection, and return the task id.
+
+    The task exists only once that transaction commits. With an async connection the call must be awaited; with a
+    blocking one it submits at once. Under `wsaios.testing.run_app`, the task goes to the test's ledger instead.
+
+    Args:
+        connection: an asyncpg or psycopg (blocking or async) connection with any row factory. It may come from a pool,
+            but cannot be the pool itself. Django's `connection`, and SQLAlchemy's sessions and connections (blocking or
+            async), are accepted too if they use one of these drivers.
+        handler: the handler to call, as its function or its name.
+        arguments: its keyword arguments.
+        schema: the schema of the ledger, which must be in the same database.
+        **options: those of `Scheduler.submit`; the handler's defaults apply to the others.
+
+    Raises:
+        InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction can continue.
+            InvalidInput is also raised if no transaction is open and the connection would commit at once.
+        LedgerUnavailable: the schema holds no ledger, or an unfinished copy of one. The transaction has then failed and
+            must be rolled back, as after an error of the driver, which is raised unchanged. `LedgerUnavailable` is also
+            raised if the schema is from an older version or was renamed, and no scheduler of this version has started
+            on it since. In that case the transaction can continue.
+    """
+    submitting = _submit(connection, handler, arguments, schema, options)
+    if _is_async(connection) or is_async_wrapper(connection):
+        return submitting
+    try:
+        submitting.send(None)  # on a blocking connection the coroutine never suspends
+    except StopIteration as done:
+        return Submitted(done.value)
+    raise AssertionError
+
+
+async def _submit(
+    connection: Any,
+    handler: str | Callable[..., Any],
+    arguments: Mapping[str, object] | None,
+    schema: str,
+    options: Mapping[str, Any],
+) -> str:
+    calls = TaskBuilder(Limits().payload_bytes)
+    called = resolve_handler(handler, "submit_in")
+    data = calls.encode(arguments, None, keyed="idempotency_key" in options)
+    if callable(handler):
+        warn_of_changes(called, arguments)
+    refuse_own_order_key(options, called.defaults)
+    left = intake_task(calls, called.name, data, plain(options), called.defaults or None)
+    task = left.task
+    task.hints = encode_hints(arguments)
+    given = [
+        channel_of(checked_schema(check_name("schema", schema)), "in"),
+        msgspec.msgpack.encode([left]),
+        task.tenant.encode(),
+        task.idempotency_key.encode() or None,
+        task.digest,
+        task.idempotency_window_us,
+        list(task.depends_on),
+    ]
+    driver = await driver_connection(connection)
+    _check_transaction(driver)
+    if (reserve := redirected_intake()) is not None:
+        task_id, store = reserve(left)
+        await on_commit(driver, store)
+        return encode(task_id)
+    oldest = oldest_usable("postgres", _version())
+    return await _write_to_intake(driver, schema, oldest, task, given)
+
+
+async def _write_to_intake(connection: Any, schema: str, oldest: int, task: NewTask, given: Sequence[object]) -> str:
+    """Submit a task, unless the ledger's schema is older than the version `oldest`."""
+    try:
+        version, task_id, known, missing = await _one_row(connection, schema, oldest, given)
+    except Exception as error:
+        state = getattr(error, "sqlstate", None)
+        if state == _UNFINISHED_COPY:
+            reason = f"schema {schema!r} is an unfinished copy; finish it first with wsaios ledger copy"
+            raise LedgerUnavailable(_LEDGER, reason) from error
+        if state in _UNDEFINED:
+            reason = f"schema {schema!r} has no ledger that this version knows; start a scheduler of this version on it"
+            raise LedgerUnavailable(_LEDGER, reason) from error
+        raise
+    if version > _version():
+        raise LedgerTooNew(_LEDGER, version, _version())
+    if version < oldest:
+        raise LedgerUnavailable.older(_LEDGER, version, _version())
+    if task_id is None and missing is None:
+        raise LedgerUnavailable.renamed(_LEDGER, schema)
+    if missing is not None:
+        hint = "under REPEATABLE READ or SERIALIZABLE it must have been submitted before this transaction began"
+        raise InvalidInput("depends_on", f"{UnknownTask(encode(missing))}; {hint}")
+    # psycopg returns bytes when it does not know the encoding.
+    if known is not None and (known.decode() if isinstance(known, bytes) else known) != task.digest:
+        raise IdempotencyConflict(task.idempotency_key, encode(task_id))
+    return encode(task_id)
+
+
+@cache
+def _version() -> int:
+    """Return the schema version that this release writes."""
+    return len(migrations("postgres"))
+
+
+def _is_async(connection: Any) -> bool:
+    asyncpg = sys.modules.get("asyncpg")
+    psycopg = sys.modules.get("psycopg")
+    return (asyncpg is not None and isinstance(connection, asyncpg.Connection)) or (
+        psycopg is not None and isinstance(connection, psycopg.AsyncConnection)
+    )
+
+
+def _check_transaction(connection: Any) -> None:
+    """Raise `InvalidInput` unless this is a connection of a supported driver whose next statement can be undone."""
+    # The connection's driver is already imported; the other one may not be installed.
+    asyncpg = sys.modules.get("asyncpg")
+    psycopg = sys.modules.get("psycopg")
+    if asyncpg is not None and isinstance(connection, asyncpg.Connection):
+        if not connection.is_in_transaction():
+            raise InvalidInput("connection", _NO_TRANSACTION)
+    elif psycopg is None or not isinstance(connection, psycopg.Connection | psycopg.AsyncConnection):
+        kind = type(connection)
+        advice = _PSYCOPG2 if kind.__module__.startswith("psycopg2") else ""
+        raise InvalidInput("connection", f"{_WRONG_CONNECTION}, not {kind.__module__}.{kind.__name__}{advice}")
+    elif connection.autocommit and connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
+        raise InvalidInput("connection", _NO_TRANSACTION)
+
+
+async def _one_row(connection: Any, schema: str, oldest: int, given: Sequence[object]) -> Any:
+    """Run the submit query and return its row, ignoring the connection's own row and cursor factories.
+
+    If the query did not attempt the submission, only the version column is set.
+    """
+    asyncpg = sys.modules.get("asyncpg")
+    if asyncpg is not None and isinstance(connection, asyncpg.Connection):
+        query = _query(schema, oldest, [f"${index}::{kind}" for index, kind in enumerate(_TYPES, 1)])
+        return await connection.fetchrow(query, *given, record_class=asyncpg.Record)
+    psycopg = sys.modules["psycopg"]
+    query = _query(schema, oldest, [f"%s::{kind}" for kind in _TYPES])
+    if isinstance(connection, psycopg.AsyncConnection):
+        async with psycopg.AsyncCursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+            await cursor.execute(query, given)
+            return await cursor.fetchone()
+    with psycopg.Cursor(connection, row_factory=psycopg.rows.tuple_row) as cursor:
+        return cursor.execute(query, given).fetchone()
+
+
+def _query(schema: str, oldest: int, values: list[str]) -> str:
+    channel, *arguments = values
+    return (
+        "SELECT found.version, tried.* "  # noqa: S608  # the schema name is validated
+        f'FROM (SELECT coalesce(max(version), 0) AS version FROM "{schema}".migration) AS found '
+        "LEFT JOIN LATERAL (SELECT told.id, told.known, told.missing "
+        # The id argument is NULL, but is derived from the setting, to force set_config to run before the row is
+        # inserted (see 0008_bell.sql).
+        f"FROM (SELECT set_config('wsaios.bell_{schema}', {channel}, true) AS bell FROM pg_catalog.pg_proc "
+        # Without a row here nothing is submitted. That guards against another schema version, and against a renamed
+        # schema whose function still points to the old name.
+        f"WHERE found.version BETWEEN {oldest} AND {_version()} "
+        f"""AND oid = '"{schema}".intake_leave'::regproc """
+        f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
+        f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(arguments)}) AS told) AS tried ON true'
+    )

@@ -1,0 +1,84 @@
+"""Requests of a named conversation that overlap, or that come in another order after a restart."""
+
+import asyncio
+
+import pytest
+
+from tests.acceptance.model_service import tool_calls
+from tests.integration.sdk.agents.helpers import ask, failure_of, run_twice, start_twice
+from wsaios.clients import durable, step
+
+
+@step
+async def search(query: str) -> str:
+    return await ask(query)
+
+
+@pytest.fixture
+def asks_for_searches(service):
+    calls = [(f"call_{query}", "search", {"query": query}) for query in ("Peru", "Japan")]
+    service.script = lambda request: tool_calls(*calls) if request.body["messages"][-1]["content"] == "Search" else None
+
+
+@pytest.mark.usefixtures("asks_for_searches")
+async def test_tools_that_the_model_has_asked_for_send_requests_side_by_side(scheduler, service):
+    async def function(context, _):
+        with durable(context, conversation="T1"):
+            await ask("Search")
+            return await asyncio.gather(search("Peru"), search("Japan"))
+
+    assert await run_twice(scheduler, function) == [["Lima", "Tokyo"]] * 2
+    assert len(service.requests) == 3
+
+
+async def test_marked_functions_that_no_answer_has_asked_for_must_not_overlap(scheduler):
+    async def function(context, _):
+        with durable(context, conversation="T1"):
+            await asyncio.gather(search("Peru"), search("Japan"))
+
+    assert "two requests of 'T1' overlap" in (await failure_of(await start_twice(scheduler, function))).message
+
+
+@pytest.mark.usefixtures("asks_for_searches")
+async def test_the_requests_of_one_tool_must_not_overlap(scheduler):
+    @step
+    async def search(query: str) -> None:
+        await asyncio.gather(*(contexts[-1].step(text, ask, text) for text in (query, "more")))
+
+    async def function(context, _):
+        contexts.append(context)
+        with durable(context, conversation="T1"):
+            await ask("Search")
+            await search("Peru")
+
+    contexts = []
+    assert "two requests of 'T1' overlap" in (await failure_of(await start_twice(scheduler, function))).message
+
+
+def loop_over(before, after):
+    async def function(context, is_second):
+        with durable(context, conversation="T1"):
+            return [await ask(text, f"It is {is_second}") for text in (after if is_second else before)]
+
+    return function
+
+
+@pytest.mark.parametrize("before, after, now_at, was_at", [("ab", "b", 1, 2), ("a", "za", 2, 1), ("ab", "za", 2, 1)])
+async def test_a_request_that_has_moved_fails_the_task(scheduler, before, after, now_at, was_at):
+    failure = await failure_of(await start_twice(scheduler, loop_over(before, after)))
+
+    assert f"the request at 'T1:request.{now_at}' was at 'T1:request.{was_at}'" in failure.message
+
+
+async def test_a_request_that_is_only_repeated_has_not_moved(scheduler):
+    assert await run_twice(scheduler, loop_over("a", "aa")) == [["A"], ["A", "A"]]
+
+
+async def test_an_equal_request_of_another_conversation_has_not_moved(scheduler):
+    async def function(context, is_second):
+        with durable(context, conversation="T1"):
+            await ask("b" if is_second else "a")
+        with durable(context, conversation="T2"):
+            return await ask("b")
+
+    assert await run_twice(scheduler, function) == ["B", "B"]

@@ -1,0 +1,121 @@
+"""Killing, stopping, draining and reloading a copy."""
+
+import asyncio
+import os
+import signal
+from collections import Counter
+
+import pytest
+
+from tests.integration.sdk.app_workers.helpers import TIMEOUT_S
+from tests.polling import until
+from tests.servers.output import has_crash
+from tests.servers.process_groups import gone
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.critical
+def test_only_the_calls_of_a_killed_leader_run_again(site):
+    leader = site.copy()
+    other = site.copy()
+    site.workers(2)
+    tasks = site.hold("hold", "gate", 6)
+    leaders_calls = [name for name, copy in site.calls("gate") if copy == leader.pid]
+    leader.kill()
+    until(lambda: len(site.calls("gate")) >= 9)
+    assert site.release("gate", tasks) == [other.pid] * 6
+    assert sorted(name for name, _ in site.calls("gate")[6:]) == sorted(leaders_calls)
+    assert f"this worker now leads interrupted_tasks={len(leaders_calls)} " in other.output
+    assert "now leads" not in leader.output
+
+
+@pytest.mark.sample(1)
+@pytest.mark.critical
+def test_a_stopping_leader_loses_nothing_and_the_other_copy_keeps_starting_tasks(site):
+    leader = site.copy()
+    other = site.copy()
+    site.workers(2)
+    own, others = site.hold("hold", "own", 1) + site.hold("hold", "others", 1)
+    if site.calls("own") != [("own-0", leader.pid)]:
+        own, others = others, own
+    own_gate, others_gate = (task.arguments()["name"].partition("-")[0] for task in (own, others))
+    model_call = site.client.submit("model/holding", {"prompt": "answer-0"})
+    until(lambda: site.calls("answer"))
+
+    leader.process.terminate()
+    until(lambda: any(worker.state == "draining" for worker in site.client.workers().items))
+    assert site.release("new", site.hold("hold", "new", 2)) == [other.pid] * 2
+    assert site.release(own_gate, [own]) == [leader.pid]
+    site.workers(1)
+    # Only the model's call keeps the leader now.
+    assert site.run("double", {"number": 2}) == 4
+    assert site.release("answer", [model_call]) == [str(leader.pid)]
+
+    assert leader.exit_status() == 0
+    assert site.release(others_gate, [others]) == [other.pid]
+    other.wait_for("this worker now leads interrupted_tasks=0\n")
+    assert set(Counter(name for name, _ in site.calls("")).values()) == {1}
+
+
+@pytest.mark.sample(1)
+@pytest.mark.critical
+def test_functions_that_wait_for_children_or_the_state_continue_under_a_new_leader(site):
+    leader = site.copy()
+    other = site.copy()
+    site.workers(2)
+    tasks = site.hold("call_child", "gate", 6)
+    writers = site.hold("write_state", "write", 4)
+    survivors = [name for name, copy in site.calls("") if copy == other.pid]
+    assert {name.partition("-")[0] for name in survivors} == {"parent", "gate", "write"}
+    leader.signal_group(signal.SIGSTOP)
+    # A write blocks the event loop that all lanes of the worker share, until a leader answers.
+    site.release("write")
+    leader.kill()
+    site.release("write", writers)
+    other.wait_for("now leads")
+    assert site.release("gate", tasks) == [other.pid] * 6
+    assert [len(site.calls(name)) for name in survivors] == [1] * len(survivors)
+
+
+def test_a_call_that_outlasts_the_grace_period_is_queued_again(sqlite_site):
+    copy = sqlite_site.copy("--grace", 0.1)
+    tasks = sqlite_site.hold("hold", "never", 1) + sqlite_site.hold("await_subtask", "waiting", 20)
+    copy.signal_group(signal.SIGINT)
+    assert copy.exit_status() == 0
+    statuses = [task.status() for task in tasks]
+    assert {(status.state, status.attempt) for status in statuses} == {("ready", 0)}
+    assert "failed" not in copy.output
+    assert not has_crash(copy.output), copy.output
+
+
+def test_a_drained_copy_finishes_its_calls_and_exits(sqlite_site):
+    copy = sqlite_site.copy()
+    (worker,) = sqlite_site.workers(1)
+    tasks = sqlite_site.hold("hold", "gate", 1)
+    assert sqlite_site.client.drain_worker(worker.id).running == 1
+    sqlite_site.release("gate")
+    assert copy.exit_status() == 0
+    assert tasks[0].status().state == "succeeded"
+
+
+@pytest.mark.exhaustive
+def test_a_worker_exits_when_its_parent_is_killed(sqlite_site):
+    copy = sqlite_site.copy()
+    (worker_pid,) = sqlite_site.release("gate", sqlite_site.hold("hold_in_process", "gate", 1))
+    sqlite_site.hold("hold", "never", 1)
+    os.kill(copy.pid, signal.SIGKILL)
+    asyncio.run(gone([worker_pid]))
+
+
+def test_reload_runs_the_changed_code_even_after_a_syntax_error(sqlite_site):
+    source = sqlite_site.folder / "copied_app.py"
+    original = source.read_text()
+    copy = sqlite_site.copy("--reload")
+    source.write_text(original + "def broken(")
+    copy.wait_for("waiting for a change")
+    source.write_text(original.replace("return 2 * number", "return 20 * number"))
+    copy.wait_for("working on", times=2)
+    assert sqlite_site.client.submit("double", {"number": 1}).result(timeout_s=TIMEOUT_S) == 20
+    copy.process.terminate()
+    assert copy.exit_status() == 0
