@@ -10,7 +10,7 @@ import sys
 from pydantic import BaseModel
 
 from wsaios import Context, Scheduler
-from wsaios.engines.local.leader import LocalOwner
+from wsaios.engines.local.leader import LocalLeader
 
 
 class Update(BaseModel):
@@ -38,7 +38,7 @@ async def converse(context: Context):
 
 def lose_the_first_upload():
     """Let the first wait for an upload take its event, and never get its answer."""
-    answer = LocalOwner._answer  # noqa: SLF001
+    answer = LocalLeader._answer  # noqa: SLF001
     has_taken = asyncio.Event()
 
     async def delayed(owner, attempts, request):
@@ -52,7 +52,7 @@ def lose_the_first_upload():
             await has_taken.wait()
         return step
 
-    LocalOwner._answer = delayed  # noqa: SLF001
+    LocalLeader._answer = delayed  # noqa: SLF001
 
 
 async def suspend(scheduler):

@@ -150,7 +150,7 @@ class Fate(Driver):
         if effects.commit.writes():
             with suppress(Fenced):
                 ledger.commit(effects.commit)
-            require(self.tables.snapshot() == before, Check.OWNER, "a commit of the epoch before changed the ledger")
+            require(self.tables.snapshot() == before, Check.LEADER, "a commit of the epoch before changed the ledger")
         self._forget()
         self._line_up()
         self.begin(opening, died=True)

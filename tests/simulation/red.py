@@ -27,7 +27,7 @@ class Check(StrEnum):
     ONCE = "an at-most-once task is dispatched once"
     IDEMPOTENCY = "one key stands for one task"
     ANSWERED = "who asks is told, or told that nobody knows"
-    OWNER = "an owner whose epoch is over changes nothing"
+    LEADER = "an owner whose epoch is over changes nothing"
     ALONE = "a task of several deaths runs alone"
     GOALS = "a goal has one plan at a time, and its plan waits for a task that lives"
     TRIGGERS = "each time, event and change fires once, as its trigger says"

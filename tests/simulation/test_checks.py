@@ -42,7 +42,7 @@ def test_a_broken_promise_turns_its_check_red(checks: set[Check], name: str, bro
 
 @pytest.mark.slow
 def test_a_commit_without_fences_turns_the_check_of_the_owner_red() -> None:
-    assert Check.OWNER in _reds(_BY_NAME["wild"], lambda seed, chosen: Fate(seed, chosen, UnfencedLedger))
+    assert Check.LEADER in _reds(_BY_NAME["wild"], lambda seed, chosen: Fate(seed, chosen, UnfencedLedger))
 
 
 def test_a_task_that_the_ledger_forgets_turns_the_check_of_places_red() -> None:
@@ -63,7 +63,7 @@ def test_effects_that_leave_before_their_commit_turn_the_law_of_effects_red() ->
 
 def test_every_check_has_been_seen_to_fail() -> None:
     seen = set[Check]().union(*(checks for checks, _, _ in SABOTAGE.values()))
-    elsewhere = {Check.PLACE, Check.OUTCOME, Check.ATTEMPT, Check.OWNER, Check.EFFECTS, Check.TWINS}
+    elsewhere = {Check.PLACE, Check.OUTCOME, Check.ATTEMPT, Check.LEADER, Check.EFFECTS, Check.TWINS}
     assert seen | elsewhere == set(Check)
 
 

@@ -20,7 +20,7 @@ class TemporaryLedger(SqliteLedger):
 
 
 class RunLedger(SqliteLedger):
-    """A SQLite ledger whose lock file tells other runs that they can join its owner."""
+    """A SQLite ledger whose lock file tells other runs that they can join its leader."""
 
     for_run = True
 
@@ -74,7 +74,7 @@ def remote_holder(url: str) -> Holder | None:
     return holder
 
 
-def live_owner(ledger: str | None) -> Holder | None:
+def live_leader(ledger: str | None) -> Holder | None:
     """Return the running scheduler that owns a ledger, whether or not it accepts clients, or None.
 
     A service is its own scheduler, so it always has one.

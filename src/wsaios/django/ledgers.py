@@ -138,7 +138,7 @@ def _client_of(url: str) -> Client:
     client = Client(url)
     if is_test_run():
         # Tests often enqueue tasks without running them.
-        client._inner._skip_owner_checks()  # noqa: SLF001  # no user's client needs this
+        client._inner._skip_leader_checks()  # noqa: SLF001  # no user's client needs this
     atexit.register(client.close)
     return client
 

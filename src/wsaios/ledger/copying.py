@@ -51,7 +51,7 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
     Raises:
         LedgerOwned: a scheduler is running on one of the ledgers; the error names it.
         NotPossible: `target` holds other data, or `source` has changed since the copy began.
-        Fenced: another owner took over one of the ledgers; its data is unharmed.
+        Fenced: another leader took over one of the ledgers; its data is unharmed.
         LedgerBroken: a ledger is damaged, or the two differ after the copy.
         LedgerTooNew, LedgerUnavailable: a ledger cannot be used.
     """
@@ -81,7 +81,7 @@ def copy(source: CopyEndpoint, target: CopyEndpoint, listener: CopyListener, fai
                 # The two ledgers were just found to be equal, so the source has the same problems.
                 problem = f"the ledger is inconsistent: {'; '.join(inconsistencies)}"
                 raise LedgerBroken(source.name, f"{problem}; the identical copy in {target.name} is unfinished")
-        # Detect a takeover by another owner before the copy is marked complete.
+        # Detect a takeover by another leader before the copy is marked complete.
         source.renew()
         _require_empty_intake(source, target)
         if mark is not None:
@@ -116,7 +116,7 @@ def _remedy(target: CopyEndpoint) -> str:
 def _prepare_target(
     source: CopyEndpoint, target: CopyEndpoint, token: str, failpoint: Failpoint
 ) -> CopyProgress | None:
-    """Take ownership of the target and return the position from which to copy.
+    """Take leadership of the target and return the position from which to copy.
 
     Return None if the copy is already complete and no other process has owned the target since.
     """
@@ -133,7 +133,7 @@ def _prepare_target(
             hint = "choose a new or empty ledger"
             raise NotPossible("copy to", target.name, f"not empty ({what})", hint)
         mark = CopyProgress(source.name, token, TABLES[0].name, TABLES[0].start, 0)
-        # Write the marker before taking ownership: a ledger that has the token but no marker counts as a complete copy.
+        # Write the marker before taking leadership: a ledger with the token but no marker counts as a complete copy.
         target.begin(mark)
     failpoint("copy.marked")
     target.own(token, source.high_water())

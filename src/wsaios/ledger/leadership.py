@@ -1,4 +1,4 @@
-"""The lock file that identifies a ledger's owner. The operating system releases the lock when the owner dies."""
+"""The lock file that identifies a ledger's leader. The operating system releases the lock when the leader dies."""
 
 import logging
 import os
@@ -20,9 +20,9 @@ from wsaios.system import files, processes
 
 Kind = Literal["owner", "client"]
 LEASE_S: Final = 5.0
-"""The default lease: how long the owner of a PostgreSQL ledger may be silent before another may take over."""
+"""The default lease: how long the leader of a PostgreSQL ledger may be silent before another may take over."""
 COPY_OF: Final = "copy of "
-"""A copy's name as the ledger's owner is this, followed by its application."""
+"""A copy's name as the ledger's leader is this, followed by its application."""
 QUIET_WAIT_S: Final = 5.0
 """How long a process waits for a ledger's holder before it says so. A start or a commit rarely takes longer."""
 _POLL_S: Final = 0.01
@@ -73,11 +73,11 @@ class Holder(msgspec.Struct, frozen=True):
         return self.boot_id != processes.boot_id() or processes.started(self.pid) not in {self.started, "running"}
 
 
-def _advice_about(owner: Holder) -> str:
+def _advice_about(leader: Holder) -> str:
     """Return what a scheduler can do whose ledger another process owns."""
-    if not owner.who.startswith(COPY_OF):
+    if not leader.who.startswith(COPY_OF):
         return STANDBY_ADVICE
-    app = owner.who.removeprefix(COPY_OF)
+    app = leader.who.removeprefix(COPY_OF)
     return (
         f"to share its work, run `wsaios work --app {app}` or `wsaios serve --app {app} --copy`; "
         "to submit tasks, use a wsaios.Client; otherwise use another ledger (" + option("ledger") + ", WSAIOS_LEDGER)"
@@ -85,7 +85,7 @@ def _advice_about(owner: Holder) -> str:
 
 
 def is_locked(path: Path) -> bool:
-    """Return whether a process holds the `OwnerLock` on this file."""
+    """Return whether a process holds the `LeaderLock` on this file."""
     with suppress(OSError), path.open("rb") as file:
         if not files.try_lock(file.fileno(), shared=True):
             return True
@@ -127,8 +127,8 @@ def current_holder(kind: Kind, who: str, now_us: int) -> Holder:
     )
 
 
-class OwnerLock:
-    """Exclusive ownership of a ledger, enforced by a lock on a separate file."""
+class LeaderLock:
+    """Exclusive leadership of a ledger, enforced by a lock on a separate file."""
 
     def __init__(self, ledger: str, path: Path) -> None:
         """Set up the lock on the file `path`; `ledger` is the ledger's name in messages."""
@@ -141,7 +141,7 @@ class OwnerLock:
         """Take the lock and record `holder` in the file. Wait up to `wait_s` if a client holds it for a single commit.
 
         Raises:
-            LedgerOwned: an owner holds the lock, or a client holds it for longer than `wait_s`.
+            LedgerOwned: a leader holds the lock, or a client holds it for longer than `wait_s`.
             LedgerUnavailable: the lock file cannot be created.
         """
         file = self._locked(wait_s)
@@ -161,7 +161,7 @@ class OwnerLock:
     def release(self) -> None:
         """Release the lock. Safe to call twice."""
         if self._file is not None:
-            # Clear the record, so that the next owner does not read the name of one that shut down cleanly.
+            # Clear the record, so that the next leader does not read the name of one that shut down cleanly.
             os.ftruncate(self._file, 0)
             self.drop()
 
@@ -252,7 +252,7 @@ class OwnerLock:
         return holder.described()
 
 
-def _fork_hook(lock: OwnerLock) -> Callable[[], None]:
+def _fork_hook(lock: LeaderLock) -> Callable[[], None]:
     # A forked child shares the lock. Unless it closes its descriptor, the ledger stays locked after the parent dies.
     reference = weakref.ref(lock)
 

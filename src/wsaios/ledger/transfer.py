@@ -89,7 +89,7 @@ class CopyProgress(NamedTuple):
 
     Attributes:
         source: the source ledger's name in messages.
-        word: the session token with which the copy owned the source. Any later owner replaces it, which reveals that
+        word: the session token with which the copy owned the source. Any later leader replaces it, which reveals that
         the source may have changed.
         table: the table being copied.
         last: the key of the last row copied from that table.
@@ -107,7 +107,7 @@ class HighWaterMarks(NamedTuple):
     """The values of the owner row that must never decrease, and related state.
 
     Attributes:
-        epoch: the number of owners so far.
+        epoch: the number of leaders so far.
         id_high: the highest id issued.
         clock_us: the latest time recorded.
         clean: whether the last scheduler shut down cleanly.
@@ -136,7 +136,7 @@ class CopyEndpoint(Protocol):
     remedy: str
 
     def enter(self, *, make: bool) -> str:
-        """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing.
+        """Take the lock and return the last leader's session token. With `make`, create the ledger if it is missing.
 
         Raises:
             LedgerOwned: a scheduler is running on it; the error names it.
@@ -144,13 +144,13 @@ class CopyEndpoint(Protocol):
         """
 
     def own(self, token: str, high_water: HighWaterMarks = LOWEST) -> None:
-        """Become the owner under the given session token, and raise the id and clock high-water marks."""
+        """Become the leader under the given session token, and raise the id and clock high-water marks."""
 
     def renew(self) -> None:
         """Check that this process still owns the ledger, and extend its lease. Safe to call from any thread.
 
         Raises:
-            Fenced: another owner has taken over.
+            Fenced: another leader has taken over.
         """
 
     def high_water(self) -> HighWaterMarks:

@@ -15,7 +15,7 @@ from wsaios.registry.registry import Registry
 class BuiltinHandlers:
     """Registers these handlers, and holds their connections.
 
-    `leaving` returns whether running tasks are being left to the next owner of the ledger.
+    `leaving` returns whether running tasks are being left to the next leader of the ledger.
     """
 
     def __init__(self, registry: Registry, settings: Settings, log: Log, leaving: Callable[[], bool]) -> None:

@@ -41,7 +41,7 @@ from wsaios.registry.handler_info import describe
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import A, Request
-from wsaios.sdk.client.call_client import ask_owner
+from wsaios.sdk.client.call_client import ask_leader
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.reload.worker import WorkerConfig
 from wsaios.system.cpus import usable_cpu_count, usable_cpus
@@ -300,7 +300,7 @@ async def _ask_for_cache(request: Request[A]) -> A:
     """Send a request of a model's cache. A model's call goes on without the cache while the scheduler is away."""
     try:
         async with asyncio.timeout(_CACHE_TIMEOUT_S):
-            return await ask_owner(request)
+            return await ask_leader(request)
     except TimeoutError:
         raise LedgerUnavailable("the ledger", "its scheduler does not answer") from None
 

@@ -53,7 +53,7 @@ class GatewayResponder:
         standby = self._scheduler.standby
         answer: Any
         if isinstance(request, SubmitOne) and request.token and self._has_intake:
-            # A standby writes to PostgreSQL's intake, which knows idempotency keys but no tokens. The owner does the
+            # A standby writes to PostgreSQL's intake, which knows idempotency keys but no tokens. The leader does the
             # same, because the two attempts of one request can reach different servers.
             options = {"idempotency_key": f"client:{request.token}", **request.options}
             answer = await self._ask(msgspec.structs.replace(request, options=options))
@@ -97,7 +97,7 @@ class GatewayResponder:
             return await upload.add(request.rows)
         answer = await (upload.seal() if isinstance(request, BatchSeal) else upload.abort())
         self._uploads.pop(request.handle, None)
-        # On PostgreSQL a repeated request finds the batch by its key only after the owner has admitted it.
+        # On PostgreSQL a repeated request finds the batch by its key only after the leader has admitted it.
         for _ in range(_ADMISSION_POLLS if key and answer is not None else 0):
             if await self._ask(BatchFind(key)) is not None:
                 break

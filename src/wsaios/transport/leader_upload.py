@@ -1,4 +1,4 @@
-"""Upload of a batch to the owner of a ledger: streamed, or spooled and delivered at the end."""
+"""Upload of a batch to the leader of a ledger: streamed, or spooled and delivered at the end."""
 
 import asyncio
 import tempfile
@@ -21,24 +21,24 @@ _ROWS: Final = msgspec.msgpack.Decoder(list[bytes])
 _PREFIX: Final = 4
 
 
-class OwnerClient(Protocol):
-    """A client that reaches the owner of a ledger, or becomes the owner for a moment if there is none."""
+class LeaderClient(Protocol):
+    """A client that reaches the leader of a ledger, or becomes the leader for a moment if there is none."""
 
     name: str
     retry_s: float
 
     @property
     def offline(self) -> "OfflineAccess":
-        """The access to the ledger while it has no owner."""
+        """The access to the ledger while it has no leader."""
 
     async def connect(self) -> Responder | None:
-        """Return the running owner, or None if there is none."""
+        """Return the running leader, or None if there is none."""
 
 
-class OwnerBatchUpload:
+class LeaderBatchUpload:
     """Uploads rows in chunks, with one chunk in flight while the caller builds the next. `seal` accepts all or none."""
 
-    def __init__(self, client: OwnerClient, request: BatchOpen) -> None:
+    def __init__(self, client: LeaderClient, request: BatchOpen) -> None:
         """Prepare the upload. `request.key` must be unique, because it finds the batch after a lost answer."""
         self._client = client
         self._request = request
@@ -46,7 +46,7 @@ class OwnerBatchUpload:
         self._rows = 0
 
     async def start(self) -> None:
-        """Open the batch with the owner if one is running. Otherwise, or without this call, rows are spooled."""
+        """Open the batch with the leader if one is running. Otherwise, or without this call, rows are spooled."""
         try:
             connection = await self._client.connect()
             if connection is not None:
@@ -62,7 +62,7 @@ class OwnerBatchUpload:
 
         Raises:
             InvalidInput: a row was refused.
-            Interrupted: the owner went away; no row is kept.
+            Interrupted: the leader went away; no row is kept.
         """
         self._rows += len(rows)
         if isinstance(self._target, _Spool):
@@ -77,8 +77,8 @@ class OwnerBatchUpload:
         """Complete the upload and return the batch, which is accepted exactly once.
 
         Raises:
-            Interrupted: the owner went away before it sealed the batch; no row is kept.
-            Unacknowledged: the answer was lost, and no owner came back to confirm the outcome.
+            Interrupted: the leader went away before it sealed the batch; no row is kept.
+            Unacknowledged: the answer was lost, and no leader came back to confirm the outcome.
         """
         if isinstance(self._target, _Spool):
             with closing(self._target):
@@ -112,7 +112,7 @@ class OwnerBatchUpload:
                 connection = await self._client.connect()
                 if connection is not None:
                     return await send_batch(connection, self._request, spool.chunks())
-                return await self._client.offline.run_as_owner(
+                return await self._client.offline.run_as_leader(
                     lambda dispatcher: send_batch(dispatcher, self._request, spool.chunks())
                 )
             except (ConnectionLost, NotRunning, LedgerOwned, Unacknowledged) as again:
@@ -128,8 +128,8 @@ class OwnerBatchUpload:
             try:
                 connection = await self._client.connect()
                 if connection is None:
-                    # Holding the lock guarantees that no owner is about to seal the batch.
-                    batch = await self._client.offline.run_as_owner(lambda dispatcher: dispatcher.ask(find))
+                    # Holding the lock guarantees that no leader is about to seal the batch.
+                    batch = await self._client.offline.run_as_leader(lambda dispatcher: dispatcher.ask(find))
                     return batch if batch is not None and batch.state == BatchState.SEALED else None
                 batch = await connection.ask(find)
                 if batch is None or batch.state == BatchState.SEALED:

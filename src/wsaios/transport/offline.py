@@ -1,4 +1,4 @@
-"""Client access to a ledger while no scheduler is running: direct reads, and temporary ownership for writes."""
+"""Client access to a ledger while no scheduler is running: direct reads, and temporary leadership for writes."""
 
 import asyncio
 import importlib.readers  # noqa: F401  # opening a ledger needs it, and a fork waits only for this module's imports
@@ -27,7 +27,7 @@ Operation = Callable[[Responder], Awaitable[A]]
 
 
 class _Pending(NamedTuple):
-    """An operation that waits for temporary ownership of the ledger."""
+    """An operation that waits for temporary leadership of the ledger."""
 
     operation: Operation[Any]
     answer: "asyncio.Future[Any]"
@@ -50,7 +50,7 @@ class OfflineAccess:
             url: the ledger's URL.
             name: the ledger's name in messages.
             identity: returns a string that changes when the ledger is replaced, and is empty if the ledger is missing.
-            before_task_changes: runs first in a temporary ownership that changes existing tasks.
+            before_task_changes: runs first in a temporary leadership that changes existing tasks.
         """
         self._before_task_changes = before_task_changes
         self._url = url
@@ -71,7 +71,7 @@ class OfflineAccess:
         """
         if request.writes:
             self._check(request)
-            return await self.run_as_owner(lambda dispatcher: dispatcher.ask(request), changes=request.changes())
+            return await self.run_as_leader(lambda dispatcher: dispatcher.ask(request), changes=request.changes())
         reader = self.reader()
         try:
             return await reader.ask(request)
@@ -94,8 +94,8 @@ class OfflineAccess:
             self._reading = (now, wiring, Dispatcher(wiring.service))
         return self._reading[2]
 
-    async def run_as_owner(self, operation: Operation[A], *, changes: Changes = "") -> A:
-        """Run an operation under temporary ownership of the ledger. Concurrent operations share one ownership.
+    async def run_as_leader(self, operation: Operation[A], *, changes: Changes = "") -> A:
+        """Run an operation under temporary leadership of the ledger. Concurrent operations share one leadership.
 
         Raises:
             LedgerOwned: a scheduler owns the ledger.
@@ -143,12 +143,12 @@ class OfflineAccess:
     async def _run_pending(self) -> None:
         try:
             while self._pending:
-                await self._run_as_owner()
+                await self._run_as_leader()
         finally:
             self._worker = None
             self._fail(NotRunning("the client's ledger writer"))
 
-    async def _run_as_owner(self) -> None:
+    async def _run_as_leader(self) -> None:
         on_runs = self._pending[0].changes == "runs"
         wiring = self._new_wiring(on_runs=on_runs)
         try:

@@ -1,4 +1,4 @@
-"""Retries of a request while the owner is unreachable."""
+"""Retries of a request while the leader is unreachable."""
 
 import asyncio
 import math
@@ -39,7 +39,7 @@ _TARGET_STATES: Final = {
 
 
 class RetryState:
-    """Decides whether and when to retry one request while the owner is unreachable."""
+    """Decides whether and when to retry one request while the leader is unreachable."""
 
     def __init__(
         self,
@@ -49,24 +49,24 @@ class RetryState:
         writes: bool = False,
         waits: bool = False,
         no_deadline: bool = False,
-        owner_seen_s: float = -math.inf,
+        leader_seen_s: float = -math.inf,
     ) -> None:
         """Start with no failed attempt.
 
         Args:
             ledger: the ledger's name in messages.
-            retry_s: how long to wait for an owner to come back.
+            retry_s: how long to wait for a leader to come back.
             writes: the request is a write, so giving up after a lost answer raises `Unacknowledged`.
-            waits: the request waits for work to finish, so it also waits for an owner that hangs.
-            no_deadline: wait for an owner without a time limit.
-            owner_seen_s: when an owner was last seen, by the monotonic clock.
+            waits: the request waits for work to finish, so it also waits for a leader that hangs.
+            no_deadline: wait for a leader without a time limit.
+            leader_seen_s: when a leader was last seen, by the monotonic clock.
         """
         self._ledger = ledger
         self._writes = writes
         self._waits = waits
         self._retry_s = retry_s
         self._no_deadline = no_deadline
-        self._owner_expected = time.monotonic() - owner_seen_s < retry_s
+        self._leader_expected = time.monotonic() - leader_seen_s < retry_s
         self._since: float | None = None
         self._last_retry_s = math.inf
         self._pause_s = _BACKOFF_S[0]
@@ -89,33 +89,33 @@ class RetryState:
             and isinstance(error, ConnectionLost)
             and now - self._last_retry_s > min(_RECOVERED_S, self._retry_s)
         ):
-            # An owner came back and held the request for a while, so this is a new outage.
+            # A leader came back and held the request for a while, so this is a new outage.
             self.reset()
         if self._since is None:
             self._since = now
         if isinstance(error, ConnectionLost | Unacknowledged):
             self._reason = self._reason or str(getattr(error, "reason", error))
         if isinstance(error, LedgerUnavailable) and error.still:
-            # The owner hangs but exists. If it dies, its successor gets the full `retry_s` to start.
+            # The leader hangs but exists. If it dies, its successor gets the full `retry_s` to start.
             self._since = now
-            self._owner_expected = True
-        self._owner_expected = self._owner_expected or self.lost or type(error) is NotRunning
+            self._leader_expected = True
+        self._leader_expected = self._leader_expected or self.lost or type(error) is NotRunning
         if self._should_give_up(error, now - self._since) or (self.lost and not again):
             self._give_up(error)
         await asyncio.sleep(self._pause_s)
         self._last_retry_s = time.monotonic()
         self._pause_s = min(self._pause_s * 1.5, _BACKOFF_S[1])
 
-    def expect_owner(self) -> None:
-        """Allow the full `retry_s`, because an owner is known to exist."""
-        self._owner_expected = True
+    def expect_leader(self) -> None:
+        """Allow the full `retry_s`, because a leader is known to exist."""
+        self._leader_expected = True
 
     def reset(self) -> None:
         """Reset the state, because the request has made progress."""
         self._since = None
         self._pause_s = _BACKOFF_S[0]
         self._reason = ""
-        self._owner_expected = False
+        self._leader_expected = False
 
     def _should_give_up(self, error: Exception, for_s: float) -> bool:
         if isinstance(error, LedgerUnavailable):
@@ -124,8 +124,8 @@ class RetryState:
             return True
         if self._no_deadline:
             return False
-        no_owner = isinstance(error, NoOwner) and not self._owner_expected
-        return no_owner or for_s >= (self._retry_s if self._owner_expected else min(self._retry_s, _STARTUP_S))
+        no_leader = isinstance(error, NoOwner) and not self._leader_expected
+        return no_leader or for_s >= (self._retry_s if self._leader_expected else min(self._retry_s, _STARTUP_S))
 
     def _give_up(self, error: Exception) -> NoReturn:
         # Only an error in the request itself proves that the lost attempt had no effect.

@@ -14,7 +14,7 @@ import pytest
 import wsaios
 from tests.polling import until
 from tests.servers.wsaios_copy import TIMEOUT_S, CopyProcess
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -52,7 +52,7 @@ class Run(ExitStack):
 
     def leader(self):
         def leading():
-            owner = live_owner(self._url)
+            owner = live_leader(self._url)
             return [copy for copy in self.versions if owner is not None and owner.pid == copy.pid]
 
         return until(leading)[0]

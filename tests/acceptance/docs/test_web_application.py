@@ -17,7 +17,7 @@ from tests.acceptance.docs.following import commands
 from tests.acceptance.model_service import USAGE, model_service
 from tests.polling import until
 from wsaios import Client
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -76,7 +76,7 @@ def test_a_job_waits_for_the_workers_shows_its_progress_and_the_second_worker_ta
         ledger = str(tmp_path / "wsaios.db")
         client = stack.enter_context(Client(ledger, retry_s=LIMIT_S))
         until(lambda: len(client.workers().items) == 2)
-        (leader,) = (worker for worker in workers if worker.pid == live_owner(ledger).pid)
+        (leader,) = (worker for worker in workers if worker.pid == live_leader(ledger).pid)
         leader.terminate()
         assert leader.wait(LIMIT_S) == 0
         until(lambda: client.overview().owned)

@@ -14,7 +14,7 @@ from tests.acceptance.reruns.command_lines import batch
 from tests.acceptance.reruns.terminals import answer, two_terminals
 from tests.compatibility.releases import PREVIOUS, environment_of
 from tests.polling import until
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.ledger.location import locate
 
 pytestmark = pytest.mark.slow
@@ -156,7 +156,7 @@ def stop(command, number=signal.SIGKILL):
 
 
 def wait_until_leading(terminal, command):
-    until(lambda: (owner := live_owner(terminal.url)) and owner.pid == command.process.pid)
+    until(lambda: (owner := live_leader(terminal.url)) and owner.pid == command.process.pid)
 
 
 def approve(terminal):
@@ -424,7 +424,7 @@ def test_a_command_takes_its_ledger_back_after_a_step_has_changed_the_working_di
     first = terminal.start(
         *define("first", build, HOLD | APPROVAL | {"depends_on": ["build"]}), *relative_ledger(terminal)
     )
-    until(lambda: live_owner(terminal.url))
+    until(lambda: live_leader(terminal.url))
     with terminal.client() as client:
         until(lambda: client.tasks(["succeeded"]))
     terminal.environment["OPENAI_API_KEY"] = "other"

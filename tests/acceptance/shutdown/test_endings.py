@@ -14,7 +14,7 @@ from tests.servers.postgres import PostgresServer
 from wsaios import Scheduler, Settings
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.states import State
-from wsaios.sdk.embedded.leadership import Ownership
+from wsaios.sdk.embedded.leadership import Leadership
 
 PROGRAM = (sys.executable, "-m", "tests.acceptance.shutdown.ending_program")
 
@@ -151,16 +151,16 @@ async def test_a_handler_waits_for_the_stop_of_another_scheduler(tmp_path: Path)
 async def test_a_stuck_takeover_does_not_block_shutdown(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def stuck(self: Ownership) -> None:
+    async def stuck(self: Leadership) -> None:
         came.set()
         await goes_on.wait()
         await take(self)
 
-    came, goes_on, take, ledger = asyncio.Event(), asyncio.Event(), Ownership.take, postgres.fresh()
+    came, goes_on, take, ledger = asyncio.Event(), asyncio.Event(), Leadership.take, postgres.fresh()
     second = Scheduler(ledger, grace_s=0)
     async with Scheduler(ledger):
         await second.start()
-        monkeypatch.setattr(Ownership, "take", stuck)
+        monkeypatch.setattr(Leadership, "take", stuck)
     running = asyncio.create_task(second.run())
     try:
         await asyncio.wait_for(came.wait(), LIMIT_S)
@@ -189,12 +189,12 @@ async def test_work_that_waits_does_not_begin_after_a_stop_during_the_start(url:
 @pytest.mark.slow
 @pytest.mark.regression
 async def test_a_start_that_was_given_up_cannot_be_joined(url: str, monkeypatch: pytest.MonkeyPatch, verb: str) -> None:
-    async def stuck(self: Ownership) -> None:
+    async def stuck(self: Leadership) -> None:
         await goes_on.wait()
         await take(self)
 
-    goes_on, take = asyncio.Event(), Ownership.take
-    monkeypatch.setattr(Ownership, "take", stuck)
+    goes_on, take = asyncio.Event(), Leadership.take
+    monkeypatch.setattr(Leadership, "take", stuck)
     scheduler = Scheduler(url, grace_s=0)
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(scheduler.__aenter__(), 0.01)

@@ -12,7 +12,7 @@ from wsaios.bootstrap.transports import transports_of
 from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local import Handlers, LocalEngine
 from wsaios.engines.local.tracker import silent
-from wsaios.engines.remote.engine import Ownership, RemoteEngine
+from wsaios.engines.remote.engine import Leadership, RemoteEngine
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.router import Router
 from wsaios.engines.remote.worker import Worker
@@ -63,7 +63,7 @@ async def no_load():
 
 def engine_without_scheduler(lane, config, transport, ownership=None, **options):
     """Return a `RemoteEngine` that tells nobody about its workers."""
-    ownership = ownership or Ownership(secrets.token_hex(8))
+    ownership = ownership or Leadership(secrets.token_hex(8))
     return RemoteEngine(
         lane,
         config,

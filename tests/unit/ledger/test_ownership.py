@@ -16,7 +16,7 @@ import pytest
 from tests.unit.ledger.read_only_folder import refusals
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.ledger import leadership as ownership
-from wsaios.ledger.leadership import Holder, Kind, OwnerLock, current_holder, holder_of
+from wsaios.ledger.leadership import Holder, Kind, LeaderLock, current_holder, holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.system import files, processes
 
@@ -55,8 +55,8 @@ def _holding(path: Path, how: str = "ledger.open") -> subprocess.Popen[str]:
     return process
 
 
-def _lock(path: Path, kind: Kind = "owner", wait_s: float = 0.0) -> OwnerLock:
-    lock = OwnerLock("work.db", path)
+def _lock(path: Path, kind: Kind = "owner", wait_s: float = 0.0) -> LeaderLock:
+    lock = LeaderLock("work.db", path)
     lock.acquire(current_holder(kind, "me", 1), wait_s)
     return lock
 
@@ -158,7 +158,7 @@ def test_a_child_that_runs_another_program_does_not_hold_the_ledger(tmp_path: Pa
 def test_a_discarded_lock_leaves_no_file_and_a_waiter_takes_the_new_one(tmp_path: Path) -> None:
     path, opened = tmp_path / "lock", threading.Event()
 
-    class Waiting(OwnerLock):
+    class Waiting(LeaderLock):
         def _wait(self, file: int, wait_s: float) -> None:
             opened.set()
             super()._wait(file, wait_s)

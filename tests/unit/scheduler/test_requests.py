@@ -42,7 +42,7 @@ def test_every_question_has_a_name_of_its_own() -> None:
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 def test_every_request_declares_who_answers_it(kind: type[Request[Any]]) -> None:
     assert isinstance(kind.answered_by, AnsweredBy)
-    assert not kind.writes or kind.answered_by in {AnsweredBy.OWNER, AnsweredBy.INTAKE}
+    assert not kind.writes or kind.answered_by in {AnsweredBy.LEADER, AnsweredBy.INTAKE}
     assert kind.deduplicated == ("again" in kind.__struct_fields__)
 
 

@@ -23,7 +23,7 @@ _TRIAL_PRIORITY: Final = INTERACTIVE_FROM - 1
 
 
 class JoinedHost(Host):
-    """One connection to the owner. The batch runs only while it is open; once it is not, `ConnectionLost` is raised."""
+    """One connection to the leader. The batch runs only while it is open, and then `ConnectionLost` is raised."""
 
     is_joined = True
     _connection: Connection
@@ -34,7 +34,7 @@ class JoinedHost(Host):
         self._is_trial = False
 
     async def join(self, needs: Needs) -> str | None:
-        """Return why the owner cannot do the work: an empty text if it can, and None if it does not listen now."""
+        """Return why the leader cannot do the work: an empty text if it can, and None if it does not listen now."""
         self._is_trial = needs.is_trial
         try:
             connection = await self._client.connect()

@@ -52,7 +52,7 @@ def _keeps_requests(plan: BatchPlan) -> bool:
     return isinstance(config, Config) and config.payloads.keep_requests
 
 
-class OwnerHost(Host):
+class LeaderHost(Host):
     """Runs the handlers of one plan. `grace_s` is how long `stop` waits for running rows."""
 
     def __init__(self, plan: BatchPlan, url: str, grace_s: float) -> None:
@@ -228,8 +228,8 @@ class OwnerHost(Host):
 
     def _refuse_other_work(self) -> LedgerOwned:
         advice = "it only accepts batch runs, so wait until it has finished, or use another "
-        owner = f"{self._who!r} (pid {os.getpid()})"
-        return LedgerOwned(locate(self.url).name, owner, advice + option("ledger"))
+        leader = f"{self._who!r} (pid {os.getpid()})"
+        return LedgerOwned(locate(self.url).name, leader, advice + option("ledger"))
 
     def _take_offer(self, offered: HandlerSpec) -> HandlerSpec:
         """Pass on what workers offer. If their model is another one, hold all rows before any of them is sent there."""

@@ -9,9 +9,9 @@ from wsaios.batches.hosts.driver import BatchListener, CommandHost, Host, Rows
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.batches.plan.planner import BatchPlan
-from wsaios.batches.sharing.leader import OwnerHost
+from wsaios.batches.sharing.leader import LeaderHost
 from wsaios.batches.sharing.ledger_sharing import LedgerSharing, is_other_workflow_command
-from wsaios.batches.sharing.presence import NEXT_OWNER, RETURNING, STEP_WORKER
+from wsaios.batches.sharing.presence import NEXT_LEADER, RETURNING, STEP_WORKER
 from wsaios.batches.sharing.run_claims import Claims
 from wsaios.batches.sharing.run_needs import Needs, needs_of
 from wsaios.bootstrap.settings import GRACE_S
@@ -35,7 +35,7 @@ _BESIDE_WORKFLOW: Final = (
 )
 
 
-class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
+class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
     """Runs a plan on a ledger that it shares with other commands."""
 
     _sharing_rules = "runs of the same model share its limits: trials go first, then the earlier run"
@@ -51,7 +51,7 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
     @property
     def runs_here(self) -> bool:
         """Whether this process has called the handlers."""
-        return isinstance(self._host, OwnerHost)
+        return isinstance(self._host, LeaderHost)
 
     async def planning(self, request: BatchRequest) -> tuple[BatchRequest, Supplied]:
         """Return the request as it is. The run plans with its own handlers, whichever process then calls them."""
@@ -70,7 +70,7 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
 
     async def finish(self) -> None:
         """Wait for the calls of other runs that this process has begun."""
-        if isinstance(self._host, OwnerHost):
+        if isinstance(self._host, LeaderHost):
             await self._host.finish_other_runs(self._listener.note)
 
     async def interrupt(self, batch: int, note: Callable[[str], None]) -> None:  # noqa: ARG002  # the summary says it
@@ -104,7 +104,7 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
         return await self._repeated(lambda host: host.checked(plan, listener, wait_s))
 
     async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
-        """Accept the batch once, even if the owner changes meanwhile."""
+        """Accept the batch once, even if the leader changes meanwhile."""
         before = await self.ask(BatchLookUp(key))
         is_first = True
 
@@ -131,7 +131,7 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
         """Return the progress of a batch that has finished."""
         return await self._repeated(lambda host: host.final_progress(batch))
 
-    async def _connect(self) -> "OwnerHost | JoinedHost":
+    async def _connect(self) -> "LeaderHost | JoinedHost":
         if self._claims is None and (path := self._location.path) is not None:
             self._claims = Claims(self._location.name, path, self._who)
             await self._claims.acquire(self._plan, self._wait_for)
@@ -146,7 +146,7 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
         return self._may_share and not self._location.remote
 
     def _goes_after(self) -> list[str]:
-        return [NEXT_OWNER, STEP_WORKER, RETURNING] if self._released is None else [NEXT_OWNER, STEP_WORKER]
+        return [NEXT_LEADER, STEP_WORKER, RETURNING] if self._released is None else [NEXT_LEADER, STEP_WORKER]
 
     async def _cannot_join(self, holder: Holder, owned: LedgerOwned, reason: str) -> None:
         self._wait_for(owned, reason + _BESIDE_WORKFLOW if is_other_workflow_command(holder) else reason)
@@ -154,11 +154,11 @@ class OwnerOrJoinedHost(LedgerSharing[OwnerHost], CommandHost):
     async def _needs(self) -> Needs:
         return needs_of(self._plan)
 
-    async def _open(self, holder: Holder | None) -> OwnerHost:  # noqa: ARG002  # starting raises if there is one
-        own = OwnerHost(self._plan, self._address(), self._grace_s)
+    async def _open(self, holder: Holder | None) -> LeaderHost:  # noqa: ARG002  # starting raises if there is one
+        own = LeaderHost(self._plan, self._address(), self._grace_s)
         await own.start(self._who)
         return own
 
-    async def _continue_on(self, host: "OwnerHost | JoinedHost") -> None:
+    async def _continue_on(self, host: "LeaderHost | JoinedHost") -> None:
         if self._released is not None:
             await host.continue_batch(self._released)

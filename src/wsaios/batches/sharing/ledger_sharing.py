@@ -12,8 +12,8 @@ from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.sharing.parents import is_parent
 from wsaios.batches.sharing.presence import TURN_S, presence_on
 from wsaios.batches.sharing.run_needs import Needs
-from wsaios.bootstrap.ledgers import live_owner
-from wsaios.engines.invoke.leader import NO_OWNER, OWNER
+from wsaios.bootstrap.ledgers import live_leader
+from wsaios.engines.invoke.leader import LEADER, NO_LEADER
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.message import option
 from wsaios.ledger.leadership import QUIET_WAIT_S, Holder
@@ -66,7 +66,7 @@ class LedgerSharing(ABC, Generic[R]):
 
     @abstractmethod
     def _shares_with(self, holder: Holder) -> bool:
-        """Return whether this owner is a command to join or to wait for."""
+        """Return whether this leader is a command to join or to wait for."""
 
     @abstractmethod
     def _tries_again(self, holder: Holder | None) -> bool:
@@ -74,7 +74,7 @@ class LedgerSharing(ABC, Generic[R]):
 
     @abstractmethod
     async def _needs(self) -> Needs:
-        """Describe what the owner must have to do this command's work."""
+        """Describe what the leader must have to do this command's work."""
 
     @abstractmethod
     async def _open(self, holder: Holder | None) -> R:
@@ -94,7 +94,7 @@ class LedgerSharing(ABC, Generic[R]):
 
     @abstractmethod
     async def _cannot_join(self, holder: Holder, owned: LedgerOwned, reason: str) -> None:
-        """Act on an owner that cannot do the work, usually with `_wait_for`. It is called again while that lasts."""
+        """Act on a leader that cannot do the work, usually with `_wait_for`. It is called again while that lasts."""
 
     def _begin(self, folder: Path, note: Callable[[str], None], warn: Callable[[str], None]) -> None:
         """Begin to reach a scheduler. The first request waits for that, and raises its errors."""
@@ -102,8 +102,8 @@ class LedgerSharing(ABC, Generic[R]):
         self._presence = presence_on(self._address())
         self._note = note
         self._warn = warn
-        # Inside a handler, the owner may be waiting for this very call.
-        self._may_share = OWNER.get() is NO_OWNER
+        # Inside a handler, the leader may be waiting for this very call.
+        self._may_share = LEADER.get() is NO_LEADER
         self._connecting = asyncio.ensure_future(self._connect())
 
     async def stop(self) -> None:
@@ -169,7 +169,7 @@ class LedgerSharing(ABC, Generic[R]):
         return self._host
 
     async def _holder_after_turns(self) -> Holder | None:
-        """Return the ledger's owner. If it has none, first let the commands that go before this one take it."""
+        """Return the ledger's leader. If it has none, first let the commands that go before this one take it."""
         until_s = time.monotonic() + TURN_S
         while (holder := await self._holder()) is None and self._has_met_other and time.monotonic() < until_s:
             if self._stopping:
@@ -214,19 +214,19 @@ class LedgerSharing(ABC, Generic[R]):
     async def _holder(self) -> Holder | None:
         address = self._address()
         if is_service(address) or not locate(address).remote:
-            return live_owner(address)
-        return await asyncio.to_thread(live_owner, address)
+            return live_leader(address)
+        return await asyncio.to_thread(live_leader, address)
 
     def _wait_for(self, owned: LedgerOwned, reason: str, until: str = "to end") -> None:
         if self._stopping or not self._may_share:
             raise owned
         self._say(f"waiting for {owned.owner} {until}, because " + reason, self._warn)
 
-    def _note_unreachable(self, owner: str, reason: str) -> None:
-        """Say that the command waits for an owner that it cannot ask, unless that may only be starting or stopping."""
+    def _note_unreachable(self, leader: str, reason: str) -> None:
+        """Say that the command waits for a leader that it cannot ask, unless that may only be starting or stopping."""
         now_s = time.monotonic()
-        if now_s - self._unreachable_since_s.setdefault(owner, now_s) >= QUIET_WAIT_S:
-            self._say(f"waiting for {owner} to end, because {reason}", self._warn)
+        if now_s - self._unreachable_since_s.setdefault(leader, now_s) >= QUIET_WAIT_S:
+            self._say(f"waiting for {leader} to end, because {reason}", self._warn)
 
     def _say(self, text: str, show: Callable[[str], None]) -> None:
         if text != self._said:
@@ -235,10 +235,10 @@ class LedgerSharing(ABC, Generic[R]):
 
 
 def is_batch_command(holder: Holder) -> bool:
-    """Return whether the owner is ``batch run``, `map` or a comparison. PostgreSQL records only its name."""
+    """Return whether the leader is ``batch run``, `map` or a comparison. PostgreSQL records only its name."""
     return holder.is_run or holder.who.startswith(("batch run of ", "wsaios.map", "wsaios compare"))
 
 
 def is_other_workflow_command(holder: Holder) -> bool:
-    """Return whether the owner is a ``workflow run``, other than one whose step has started this process."""
+    """Return whether the leader is a ``workflow run``, other than one whose step has started this process."""
     return holder.who == WORKFLOW_RUN and not is_parent(holder)

@@ -1,6 +1,6 @@
 """Named, shared locks by which commands that do not own a ledger see each other.
 
-They outlast a change of the ledger's owner, and end when their process does.
+They outlast a change of the ledger's leader, and end when their process does.
 """
 
 import glob
@@ -11,12 +11,12 @@ from secrets import token_hex
 from typing import Any, Final, Protocol
 
 from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.ledger.leadership import OwnerLock, current_holder, is_locked
+from wsaios.ledger.leadership import LeaderLock, current_holder, is_locked
 from wsaios.ledger.location import is_service, locate
 from wsaios.system import files
 
-NEXT_OWNER: Final = "next"
-"""Is held by a command while it asks for the ledger and, if the owner agrees, until it has taken it."""
+NEXT_LEADER: Final = "next"
+"""Is held by a command while it asks for the ledger and, if the leader agrees, until it has taken it."""
 RETURNING: Final = "returning"
 """Is held by a ``workflow run`` whose run has started, while it waits for the ledger."""
 STEP_WORKER: Final = "steps"
@@ -65,11 +65,11 @@ class _FilePresence:
     def __init__(self, ledger: Path | None) -> None:
         self._ledger = ledger
         self._suffix = f".{token_hex(8)}.lock"
-        self._held: dict[str, OwnerLock] = {}
+        self._held: dict[str, LeaderLock] = {}
 
     async def hold(self, name: str) -> None:
         if self._ledger is not None and name not in self._held:
-            lock = OwnerLock(str(self._ledger), self._ledger.with_name(f"{self._ledger.name}.{name}{self._suffix}"))
+            lock = LeaderLock(str(self._ledger), self._ledger.with_name(f"{self._ledger.name}.{name}{self._suffix}"))
             lock.acquire(current_holder("owner", name, time.time_ns() // 1000), 0.0)
             self._held[name] = lock
 
@@ -138,7 +138,7 @@ class _PostgresPresence:
         try:
             return await self._connection.rows(statement, subject=name)
         except LedgerUnavailable as error:
-            # The first owner may still be creating the ledger.
+            # The first leader may still be creating the ledger.
             if not error.unmade:
                 raise
             return []

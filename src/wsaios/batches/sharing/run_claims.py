@@ -1,6 +1,6 @@
 """Locks that keep two runs in one folder from writing the same file or submitting the same batch.
 
-They are files beside a SQLite ledger. So they outlast a change of the ledger's owner, and end when a run is killed.
+They are files beside a SQLite ledger. So they outlast a change of the ledger's leader, and end when a run is killed.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.kernel.errors import LedgerOwned
 from wsaios.kernel.message import option
-from wsaios.ledger.leadership import OwnerLock, current_holder
+from wsaios.ledger.leadership import LeaderLock, current_holder
 
 
 class Claims:
@@ -24,7 +24,7 @@ class Claims:
         self._name = name
         self._ledger = ledger
         self._holder = current_holder("owner", who, time.time_ns() // 1000)
-        self._held: list[OwnerLock] = []
+        self._held: list[LeaderLock] = []
 
     async def acquire(self, plan: BatchPlan, wait: Callable[[LedgerOwned, str], None]) -> None:
         """Take the locks. While another run has the same batch, keep calling `wait`, which may raise to give up.
@@ -54,6 +54,6 @@ class Claims:
 
     def _take(self, subject: bytes) -> None:
         name = f"{self._ledger.name}.{hashlib.sha256(subject).hexdigest()[:16]}.lock"
-        lock = OwnerLock(self._name, self._ledger.with_name(name))
+        lock = LeaderLock(self._name, self._ledger.with_name(name))
         lock.acquire(self._holder, 0.0)
         self._held.append(lock)

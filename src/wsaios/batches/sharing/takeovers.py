@@ -1,4 +1,4 @@
-"""Continue the work of a command that a joined run's step has started, after the ledger's owner has changed."""
+"""Continue the work of a command that a joined run's step has started, after the ledger's leader has changed."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -10,7 +10,7 @@ from typing import Final
 from wsaios.batches.sharing.ledger_sharing import is_other_workflow_command
 from wsaios.batches.sharing.parents import is_in_joined_step
 from wsaios.batches.sharing.run_needs import Needs, model_access, plugins_of
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import NotPossible, WsaiosError
 from wsaios.ledger.leadership import Holder
@@ -27,7 +27,7 @@ async def follow_after_takeovers(url: str, follow: Callable[[], Awaitable[object
     leader = None
     while is_in_joined_step(url):
         await asyncio.sleep(_POLL_S)
-        if (holder := live_owner(url)) is not None and holder != leader:
+        if (holder := live_leader(url)) is not None and holder != leader:
             with suppress(WsaiosError, ConnectionLost):
                 if reason := await _refusal(url, holder):
                     return NotPossible("continue on", holder.described(), "the ledger's new leader", reason)

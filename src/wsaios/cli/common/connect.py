@@ -24,10 +24,10 @@ def open_client(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
 
 def warn_if_unowned(ledger: str | None, view: "RunView") -> None:
     """Warn if a run is unfinished and no scheduler is running to continue it."""
-    from wsaios.bootstrap.ledgers import live_owner
+    from wsaios.bootstrap.ledgers import live_leader
     from wsaios.registry.working_dir import ledger_flag
 
-    if not view.ended and live_owner(ledger) is None:
+    if not view.ended and live_leader(ledger) is None:
         hint = f"continue it with: wsaios workflow run {view.id}{ledger_flag(ledger)}"
         print_stderr(f"no scheduler is running on this ledger, so no step will start; {hint}")
         if view.state == "running":

@@ -159,9 +159,9 @@ def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
 
 
 def _warn_if_no_scheduler(ledger: str | None) -> None:
-    from wsaios.bootstrap.ledgers import live_owner
+    from wsaios.bootstrap.ledgers import live_leader
 
-    if live_owner(ledger) is None:
+    if live_leader(ledger) is None:
         hint = "run this in the scheduler's folder, or give its --ledger"
         print_stderr(f"no scheduler is running on this ledger, so no workers are known; {hint}")
 

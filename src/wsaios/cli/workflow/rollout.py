@@ -59,7 +59,7 @@ def rollout(
     Exit status: 0 (promoted, or started with --detach), 1 (not promoted), 2 (bad usage or input).
     """
     with open_client(ledger, as_json=as_json) as client:
-        from wsaios.bootstrap.ledgers import live_owner
+        from wsaios.bootstrap.ledgers import live_leader
         from wsaios.registry.working_dir import ledger_flag
         from wsaios.sdk.identifiers import user
         from wsaios.sdk.workflows import read_plan
@@ -76,7 +76,7 @@ def rollout(
             note=note,
             who=user(),
         )
-        if live_owner(ledger) is None:
+        if live_leader(ledger) is None:
             print_stderr("no scheduler is running on this ledger; the rollout continues when one starts")
         shown = ""
         try:

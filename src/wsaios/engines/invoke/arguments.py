@@ -8,7 +8,7 @@ import msgspec
 from wsaios.engines.invoke.context import Context, refuse_chunk
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.engines.invoke.leader import Owner
+from wsaios.engines.invoke.leader import Leader
 from wsaios.engines.invoke.mailbox import Mailbox
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.batches.batch_definition import EXAMPLES
@@ -120,11 +120,11 @@ class Arguments:
         self,
         contexts: Mailbox[Context],
         writer: JsonWriter,
-        owner: Owner,
+        leader: Leader,
         send_chunk: Callable[[Chunk], None] = refuse_chunk,
     ) -> None:
         self._send_chunk = send_chunk
-        self._owner = owner
+        self._leader = leader
         self._contexts = contexts
         self._writer = writer
 
@@ -153,7 +153,7 @@ class Arguments:
             run.handler.name,
             self._contexts.post,
             self._writer,
-            owner=self._owner,
+            leader=self._leader,
             send_chunk=self._send_chunk,
         )
         return {name: context}

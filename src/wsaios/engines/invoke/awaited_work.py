@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from wsaios.definitions.calls import stages_of
-from wsaios.engines.invoke.leader import Owner
+from wsaios.engines.invoke.leader import Leader
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.functions.durable import ModelWait
 from wsaios.kernel.ids import IdRange
@@ -31,20 +31,20 @@ def model_wait_of(request: AwaitStep) -> ModelWait | None:
     return ModelWait(handler, str(options.get("concurrency_key") or ""), units)
 
 
-async def awaits_models(owner: Owner, attempts: Sequence[Attempt], request: Request[Any]) -> bool:
+async def awaits_models(leader: Leader, attempts: Sequence[Attempt], request: Request[Any]) -> bool:
     """Return whether a request waits for calls of models, and for nothing else."""
     if not isinstance(request, AwaitStep):
-        return are_models(await awaited_work(owner, attempts, request))
+        return are_models(await awaited_work(leader, attempts, request))
     try:
         return model_wait_of(request) is not None
     except WsaiosError:
         return False
 
 
-async def awaited_work(owner: Owner, attempts: Sequence[Attempt], request: Request[Any]) -> list[WorkView]:
+async def awaited_work(leader: Leader, attempts: Sequence[Attempt], request: Request[Any]) -> list[WorkView]:
     """Return the status of the work that a request waits for; none if the call's scheduler does not show it all."""
     try:
-        answers = [asyncio.wrap_future(owner.ask(attempts, question)) for question in _status_requests(request)]
+        answers = [asyncio.wrap_future(leader.ask(attempts, question)) for question in _status_requests(request)]
         return list(await asyncio.gather(*answers))
     except WsaiosError:
         return []

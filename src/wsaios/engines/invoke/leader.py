@@ -1,4 +1,4 @@
-"""How a running call reaches the ledger's owner, whichever process or machine it runs on."""
+"""How a running call reaches the ledger's leader, whichever process or machine it runs on."""
 
 import asyncio
 import threading
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from wsaios.scheduler.requests import A, Request
 
 
-class Owner(Protocol):
+class Leader(Protocol):
     """Sends requests in the name of a call's `attempts`. Any thread may use it.
 
     `scheduler/api/call_rules.py` lists the requests that a call may make.
@@ -28,7 +28,7 @@ class Owner(Protocol):
 
     @property
     def in_process(self) -> bool:
-        """Whether the owner is this process."""
+        """Whether the leader is this process."""
 
     def ask(self, attempts: Sequence[Attempt], request: "Request[A]", *, keeps_slot: bool = False) -> "Future[A]":
         """Send a request. Cancel the future to stop waiting for the answer.
@@ -46,7 +46,7 @@ class Owner(Protocol):
     ) -> "asyncio.Future[A]":
         """Do what `ask` does, but return a future of the running event loop.
 
-        An owner may call `is_alone` with the name of an `AwaitStep`'s step, to fill in that field. It must first let
+        A leader may call `is_alone` with the name of an `AwaitStep`'s step, to fill in that field. It must first let
         the steps that the function has begun at the same time run.
         """
         return asyncio.wrap_future(self.ask(attempts, request, keeps_slot=keeps_slot))
@@ -58,14 +58,14 @@ class Owner(Protocol):
         """
 
     def result_of(self, future: "Future[A]") -> "A":
-        """Block until a request is answered. Unless the owner is `in_process`, this works even on the event loop."""
+        """Block until a request is answered. Unless the leader is `in_process`, this works even on the event loop."""
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
         """Call a method of the state or the relations, and block until it is answered, even on the event loop."""
 
 
 class _Unconnected:
-    """The `Owner` of an engine that is not connected to a scheduler."""
+    """The `Leader` of an engine that is not connected to a scheduler."""
 
     in_process = True
 
@@ -88,9 +88,9 @@ class _Unconnected:
         raise NotPossible("use", "context.state", "not connected to a scheduler")
 
 
-NO_OWNER: Final[Any] = _Unconnected()
-OWNER: Final[ContextVar[Owner]] = ContextVar("wsaios_owner", default=NO_OWNER)
-"""The owner for the call that the current code belongs to."""
+NO_LEADER: Final[Any] = _Unconnected()
+LEADER: Final[ContextVar[Leader]] = ContextVar("wsaios_leader", default=NO_LEADER)
+"""The leader for the call that the current code belongs to."""
 IN_WORKER: Final = threading.Event()
 """Set while this process runs calls for a scheduler in another one."""
 RUNNING_ENGINES: Final[WeakSet[object]] = WeakSet()

@@ -1,4 +1,4 @@
-"""The `Owner` of calls whose engine is in the scheduler's process."""
+"""The `Leader` of calls whose engine is in the scheduler's process."""
 
 import asyncio
 import threading
@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.leader import Owner
+from wsaios.engines.invoke.leader import Leader
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.parking import ParkedCalls
@@ -21,7 +21,7 @@ from wsaios.scheduler.api.calls import CallDispatcher
 from wsaios.scheduler.requests import A, AwaitStep, CallComponent, ParkCall, Request, ResumeCall
 
 
-class LocalOwner(Owner):
+class LocalLeader(Leader):
     """Answers requests on the scheduler's event loop. Create it there.
 
     A call of the state is answered without waiting for its commit: these attempts do not outlive the scheduler, and

@@ -72,6 +72,6 @@ class PlainWaits:
             check.add_done_callback(lambda _: self._checks.pop(handler.name))
 
     async def _warn(self, run: Execution, request: Request[Any], slots: int) -> None:
-        if await awaits_models(self._tracker.owner, run.attempts, request):
+        if await awaits_models(self._tracker.leader, run.attempts, request):
             self._warned.add(run.handler.name)
             self._tracker.warn(_TOO_MANY_THREADS, handler=run.handler.name, lane=run.work.lane, slots=slots)

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke import current_call
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.leader import OWNER
+from wsaios.engines.invoke.leader import LEADER
 
 
 class SlotReleasingLane(Protocol):
@@ -46,7 +46,7 @@ def set_keep_slot(*, keep_slot: bool | None) -> None:
 
 @contextmanager
 def _lent(run: Execution) -> Iterator[None]:
-    wait = OWNER.get().wait_in_slot(run.attempts, for_model=True)
+    wait = LEADER.get().wait_in_slot(run.attempts, for_model=True)
     try:
         yield
     finally:

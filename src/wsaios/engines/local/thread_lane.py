@@ -49,7 +49,7 @@ class ThreadLane:
         self._max_stuck = spec.slots if max_stuck is None else max_stuck
         self._tracker = tracker
         self._writer = writer
-        self._arguments = Arguments(tracker.contexts, writer, tracker.owner)
+        self._arguments = Arguments(tracker.contexts, writer, tracker.leader)
         self._base = base
         self._fork_guard = ForkGuard()
         self._queue: SimpleQueue[Execution | None] = SimpleQueue()

@@ -25,7 +25,7 @@ def installation_of(config: RemoteLane) -> str:
 class Installation:
     """Decides which ledgers a worker may serve.
 
-    Any owner of the current ledger is accepted, wherever it runs. Another ledger is accepted only from the same
+    Any leader of the current ledger is accepted, wherever it runs. Another ledger is accepted only from the same
     installation, as when one `batch run` follows another. Schedulers of release 0.2.0 identify no installation.
     """
 
@@ -44,7 +44,7 @@ class Installation:
         Args:
             ledger: The identity of the scheduler's ledger.
             installation: The scheduler's `installation_of`.
-            abandoned: The current ledger's owner has been away for much longer than a restart takes.
+            abandoned: The current ledger's leader has been away for much longer than a restart takes.
         """
         if ledger == self._ledger:
             # Two ledgers that are in use at once do not succeed each other.

@@ -28,7 +28,7 @@ from wsaios.kernel.tasks.limit import MAX_AMOUNT
 from wsaios.kernel.tasks.task import HandlerSpec
 
 Session = tuple[int, int]
-"""The ledger's epoch, and a number that grows with each connection of its owner. A worker obeys the highest."""
+"""The ledger's epoch, and a number that grows with each connection of its leader. A worker obeys the highest."""
 _SIGNATURE_BYTES: Final = 32
 _VERSION: Final = 1
 

@@ -13,8 +13,8 @@ class CallRequest(msgspec.Struct, array_like=True):
     """An encoded request of the call that runs `attempts`. A worker's ids only grow.
 
     Attributes:
-        receipt: For a write of the state or the relations, the key under which the owner stores its answer, so that no
-            owner applies it twice. A worker uses the key again for a later write.
+        receipt: For a write of the state or the relations, the key under which the leader stores its answer, so that no
+            leader applies it twice. A worker uses the key again for a later write.
         again: It has been sent before.
     """
 

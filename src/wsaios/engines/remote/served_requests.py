@@ -1,4 +1,4 @@
-"""The owner's side of the requests that one worker's calls make in one session."""
+"""The leader's side of the requests that one worker's calls make in one session."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -78,7 +78,7 @@ class ServedRequests:
 
 
 async def _answer(message: CallRequest, execute: Execute) -> Answer | None:
-    """Return the answer, or None if the request should be repeated, because the owner or its ledger is away."""
+    """Return the answer, or None if the request should be repeated, because the leader or its ledger is away."""
     repeatable = False
     try:
         request = decoded_request(message.request)

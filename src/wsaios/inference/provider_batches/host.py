@@ -1,4 +1,4 @@
-"""What the senders and the jobs of one owner share: the scheduler, the models and the connections."""
+"""What the senders and the jobs of one leader share: the scheduler, the models and the connections."""
 
 import asyncio
 import hashlib
@@ -65,7 +65,7 @@ def adapter_of(backend: OpenAiModel) -> Adapter:
 
 
 class Host:
-    """Every method that waits raises `NotRunning` once the owner stops.
+    """Every method that waits raises `NotRunning` once the leader stops.
 
     Attributes:
         writer: Encodes results.

@@ -1,4 +1,4 @@
-"""Take one job from its creation to the deletion of its files. Each step is committed, so any owner can go on."""
+"""Take one job from its creation to the deletion of its files. Each step is committed, so any leader can go on."""
 
 import asyncio
 import time
@@ -74,7 +74,7 @@ class RunningJob:
         return cls(host, job, sent_rows(lines))
 
     async def run(self, lines: list[Line]) -> None:
-        """Go on from the stored state until the job is closed or the owner stops. Empties `lines` to free them."""
+        """Go on from the stored state until the job is closed or the leader stops. Empties `lines` to free them."""
         host = self._host
         try:
             while host.model(self.job.handler) is None and not self._is_abandoned():

@@ -135,7 +135,7 @@ class ProviderBatchRunner:
     async def _cancel(self, job: Job) -> None:
         try:
             await RunningJob(self._host, job, SentRows()).cancel()
-        except Exception as error:  # noqa: BLE001  # the next owner tries again
+        except Exception as error:  # noqa: BLE001  # the next leader tries again
             message = "a provider's batch could not be cancelled; the next scheduler of this ledger tries again"
             self._host.log.warning(message, provider_batch=job.id, reason=str(error))
 

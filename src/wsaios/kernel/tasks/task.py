@@ -491,7 +491,7 @@ class Shard(msgspec.Struct, frozen=True, array_like=True):
 
     An empty `lane` means the handler's lane, and a `batch` of 0 means none. `priority_class` is an index into
     PRIORITY_CLASSES, and is stored in the column ``grade``. `accounts` is `Lineage.accounts`, joined by spaces. It is
-    empty for rows, whose batch has their lineage. Only the ledger's owner reads it.
+    empty for rows, whose batch has their lineage. Only the ledger's leader reads it.
     """
 
     id: int

@@ -1,7 +1,7 @@
 """Write commits to PostgreSQL, each in one transaction that first locks the owner row.
 
 An ordinary commit is one statement, so the server may complete it after this process has given up or died. That is safe
-because the same session holds the owner lock: nobody can open or reopen the ledger until the statement has ended.
+because the same session holds the leader lock: nobody can open or reopen the ledger until the statement has ended.
 """
 
 import math
@@ -25,18 +25,18 @@ _MIN_TIMEOUT_S: Final = 1.0
 """Under a shorter `statement_timeout`, writes are sent separately, because together they would often exceed it."""
 
 
-async def check_epoch(session: Session, ledger: str, owner: Mapping[str, int], lease_us: int) -> None:
+async def check_epoch(session: Session, ledger: str, leader: Mapping[str, int], lease_us: int) -> None:
     """Check that the commit's epoch is current, renew the lease, and raise the high-water marks.
 
     Raises:
         Fenced: the epoch is stale.
     """
-    write = _owner_write(owner, lease_us)
+    write = _owner_write(leader, lease_us)
     _check(ledger, write, await session.change(write.name, write.parameters))
 
 
-def _owner_write(owner: Mapping[str, int], lease_us: int) -> Write:
-    return Write(_OWNER_ADVANCE, {**owner, "lease_us": lease_us}, 1, "the epoch")
+def _owner_write(leader: Mapping[str, int], lease_us: int) -> Write:
+    return Write(_OWNER_ADVANCE, {**leader, "lease_us": lease_us}, 1, "the epoch")
 
 
 def _check(ledger: str, write: Write, changed_rows: int) -> None:

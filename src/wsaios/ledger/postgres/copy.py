@@ -50,11 +50,11 @@ class PostgresCopyEndpoint:
         self._days: set[int] = set()
 
     def enter(self, *, make: bool) -> str:
-        """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing."""
+        """Take the lock and return the last leader's session token. With `make`, create the ledger if it is missing."""
         return self._run(self._enter(make))
 
     def own(self, token: str, high_water: HighWaterMarks = LOWEST) -> None:
-        """Become the owner under the given session token, and raise the id and clock high-water marks."""
+        """Become the leader under the given session token, and raise the id and clock high-water marks."""
         self._run(self._own(token, high_water))
 
     def renew(self) -> None:
@@ -63,7 +63,7 @@ class PostgresCopyEndpoint:
 
     def high_water(self) -> HighWaterMarks:
         """Return the high-water marks and the number of submissions in the intake."""
-        return HighWaterMarks(*self._run(self._owner())[1:])
+        return HighWaterMarks(*self._run(self._leader())[1:])
 
     def counts(self) -> dict[str, int]:
         """Return the number of rows in each table. Uses a second connection, so that the lease can still be renewed."""
@@ -99,7 +99,7 @@ class PostgresCopyEndpoint:
         self._run(self._finish(high_water))
 
     def close(self) -> None:
-        """Give up ownership and close the connection. Safe to call twice."""
+        """Give up leadership and close the connection. Safe to call twice."""
         session = self._opened
         self._opened = None
         if session is not None:
@@ -142,12 +142,12 @@ class PostgresCopyEndpoint:
             await self._session.value("copy_ids_raise", id_high=high_water.id_high)
 
     async def _hold(self, high_water: HighWaterMarks) -> None:
-        owner = {"epoch": self._epoch, "id_high": high_water.id_high, "now_us": high_water.clock_us}
-        await check_epoch(self._session, self.name, owner, _LEASE_US)
+        leader = {"epoch": self._epoch, "id_high": high_water.id_high, "now_us": high_water.clock_us}
+        await check_epoch(self._session, self.name, leader, _LEASE_US)
 
-    async def _owner(self) -> Row:
-        (owner,) = await self._session.rows("copy_owner")
-        return tuple(owner)
+    async def _leader(self) -> Row:
+        (leader,) = await self._session.rows("copy_owner")
+        return tuple(leader)
 
     async def _counts(self) -> dict[str, int]:
         session = await Session.open(self._address, self._sql, "maintenance")
@@ -212,7 +212,7 @@ class PostgresCopyEndpoint:
             raise
 
     async def _leave(self, session: Session) -> None:
-        # Best effort: the next owner completes whatever fails here.
+        # Best effort: the next leader completes whatever fails here.
         with suppress(*DRIVER_ERRORS, Fenced):
             if self._epoch:
                 await session.change("owner_leave", {"epoch": self._epoch})

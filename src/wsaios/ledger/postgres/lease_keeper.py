@@ -1,4 +1,4 @@
-"""Keep an owner's lease alive while its session is busy sending a long commit over a slow network.
+"""Keep a leader's lease alive while its session is busy sending a long commit over a slow network.
 
 The commit itself locks the owner row, so the lease cannot be renewed there. To the server, a session that is still
 receiving a statement also looks the same as a hung one. A second session therefore advertises the lease's new expiry in

@@ -1,4 +1,4 @@
-"""What a standby sees of a PostgreSQL ledger: the owner's lease and facts."""
+"""What a standby sees of a PostgreSQL ledger: the leader's lease and facts."""
 
 import asyncio
 import time
@@ -35,7 +35,7 @@ class PostgresWatch:
         self._polled_s = time.monotonic()
 
     async def free(self) -> bool:
-        """Return whether the ledger has no owner; also True if it must first be created or migrated by an owner."""
+        """Return whether the ledger has no leader; also True if it must first be created or migrated by a leader."""
         await self._connection.leave_replica()
         try:
             is_free = await self._connection.ask(self._poll)
@@ -50,7 +50,7 @@ class PostgresWatch:
         return is_free
 
     async def announce(self, *, willing: bool) -> None:
-        """Show whether this standby will take over, so that clients that find no owner wait for it."""
+        """Show whether this standby will take over, so that clients that find no leader wait for it."""
         await self.rows("standby_announce", willing=willing)
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
@@ -66,7 +66,7 @@ class PostgresWatch:
         await self._connection.close()
 
     async def _poll(self, session: Session) -> bool:
-        """Return whether the ledger is free. Whatever interrupted the polls may have kept the owner from renewing."""
+        """Return whether the ledger is free. Whatever interrupted the polls may have kept the leader from renewing."""
         session.require_primary()
         claim = await claim_of(session)
         now_s = time.monotonic()

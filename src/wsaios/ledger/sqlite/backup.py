@@ -1,4 +1,4 @@
-"""Online backup: copy a consistent snapshot of a SQLite ledger while its owner keeps running."""
+"""Online backup: copy a consistent snapshot of a SQLite ledger while its leader keeps running."""
 
 import os
 import time
@@ -144,7 +144,7 @@ def _copy(source: apsw.Connection, partial: Path, fd: int, advance: Advance) -> 
             reported = written
             advance(min(written, total), total)
             if written - synced >= _SYNC_BYTES:
-                # Sync as we go, so that one large final sync does not delay the owner's commits.
+                # Sync as we go, so that one large final sync does not delay the leader's commits.
                 synced = written
                 files.sync_data(fd)
             time.sleep(PAUSE_S)

@@ -14,15 +14,15 @@ from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, OF_LIVE_TASKS, PreparedCo
 _PAIRS: Final = msgspec.json.Decoder(list[tuple[int, int]])
 
 
-def check_epoch(connection: apsw.Connection, advance: str, ledger: str, owner: Mapping[str, int]) -> None:
+def check_epoch(connection: apsw.Connection, advance: str, ledger: str, leader: Mapping[str, int]) -> None:
     """Check that the commit's epoch is current and raise the high-water marks. Call this inside a transaction.
 
     Raises:
         Fenced: the epoch is stale.
     """
-    connection.execute(advance, owner)
+    connection.execute(advance, leader)
     if connection.changes() != 1:
-        raise Fenced(ledger, owner["epoch"])
+        raise Fenced(ledger, leader["epoch"])
 
 
 class CommitWriter:

@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 from wsaios.kernel.errors import Fenced, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.ledger.leadership import OwnerLock, current_holder
+from wsaios.ledger.leadership import LeaderLock, current_holder
 from wsaios.ledger.location import Location
 from wsaios.ledger.sqlite import SqliteLedger
 from wsaios.ledger.sqlite.connection import connect, translated
@@ -37,12 +37,12 @@ class SqliteCopyEndpoint:
         self._who = who
         self._failpoint = failpoint
         self._sql: Mapping[str, str] = statements("sqlite", "commit", "recovery", "copy")
-        self._lock = OwnerLock(self.name, place.lock)
+        self._lock = LeaderLock(self.name, place.lock)
         self._opened: apsw.Connection | None = None
         self._epoch = 0
 
     def enter(self, *, make: bool) -> str:
-        """Take the lock and return the last owner's session token. With `make`, create the ledger if it is missing."""
+        """Take the lock and return the last leader's session token. With `make`, create the ledger if it is missing."""
         if not make and not self._path.exists():
             raise LedgerUnavailable.missing(self.name)
         self._lock.acquire(current_holder("client", self._who, time.time_ns() // 1000), _WAIT_S)
@@ -54,7 +54,7 @@ class SqliteCopyEndpoint:
                 require(connection, self.name)
                 # A copy needs every table.
                 upgrade(connection, self.name, self._failpoint)
-                return str(self._owner()[0])
+                return str(self._leader()[0])
         except BaseException:
             # Leave no lock file behind for a ledger that was rejected.
             self._disconnect()
@@ -62,7 +62,7 @@ class SqliteCopyEndpoint:
             raise
 
     def own(self, token: str, high_water: HighWaterMarks = LOWEST) -> None:
-        """Become the owner under the given session token, and raise the id and clock high-water marks."""
+        """Become the leader under the given session token, and raise the id and clock high-water marks."""
         holder = current_holder("client", self._who, time.time_ns() // 1000)
         given = {**asdict(holder), "slot": 0, "session": token, "now_us": holder.since_us}
 
@@ -78,7 +78,7 @@ class SqliteCopyEndpoint:
     def high_water(self) -> HighWaterMarks:
         """Return the high-water marks of the owner row."""
         with translated(self.name):
-            _, epoch, id_high, clock_us, clean, waiting = self._owner()
+            _, epoch, id_high, clock_us, clean, waiting = self._leader()
             return HighWaterMarks(epoch, id_high, clock_us, bool(clean), waiting)
 
     def counts(self) -> dict[str, int]:
@@ -156,9 +156,9 @@ class SqliteCopyEndpoint:
             raise LedgerUnavailable(self.name, "it is not open; call enter() first")
         return self._opened
 
-    def _owner(self) -> Row:
-        owner: Row = self._connection.execute(self._sql["copy_owner"]).get
-        return owner
+    def _leader(self) -> Row:
+        leader: Row = self._connection.execute(self._sql["copy_owner"]).get
+        return leader
 
     def _advance(self, high_water: HighWaterMarks) -> None:
         given = {"epoch": self._epoch, "id_high": high_water.id_high, "clock_us": high_water.clock_us}

@@ -1,4 +1,4 @@
-"""The SQLite ledger: a single writing connection, with ownership enforced by a lock file."""
+"""The SQLite ledger: a single writing connection, with leadership enforced by a lock file."""
 
 import os
 import threading
@@ -18,7 +18,7 @@ from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
 from wsaios.kernel.tasks.task import Batch, Shard, Task
-from wsaios.ledger.leadership import Holder, OwnerLock, current_holder
+from wsaios.ledger.leadership import Holder, LeaderLock, current_holder
 from wsaios.ledger.location import locate
 from wsaios.ledger.prepared import PreparedCommit, prepare
 from wsaios.ledger.sqlite.commit import CommitWriter
@@ -67,7 +67,7 @@ class SqliteLedger:
 
     lease_s = 0.0
     for_run = False
-    """Whether the owner is a run that others can join."""
+    """Whether the leader is a run that others can join."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class SqliteLedger:
         self._synchronous = synchronous
         self._sql = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning")
         self._mutex = threading.RLock()
-        self._lock = None if self._location.path is None else OwnerLock(self.name, self._location.lock)
+        self._lock = None if self._location.path is None else LeaderLock(self.name, self._location.lock)
         self._holder: Holder | None = None
         self._session: _Session | None = None
         self._epoch = 0
@@ -102,9 +102,9 @@ class SqliteLedger:
         self._readers: WeakSet[SqliteReads] = WeakSet()
 
     def open(self, now_us: int, who: str) -> RecoveryState:
-        """Become the owner: lock, migrate, raise the epoch and return the state to recover.
+        """Become the leader: lock, migrate, raise the epoch and return the state to recover.
 
-        `who` identifies this owner to others that find the ledger locked.
+        `who` identifies this leader to others that find the ledger locked.
         """
         return self._open(msgspec.structs.replace(current_holder("owner", who, now_us), is_run=self.for_run))
 
@@ -139,7 +139,7 @@ class SqliteLedger:
             return self._begin(holder)
 
     def holds(self) -> bool:
-        """Return True: ownership through a file lock does not expire."""
+        """Return True: leadership through a file lock does not expire."""
         return True
 
     def renew(self) -> None:
@@ -224,9 +224,9 @@ class SqliteLedger:
 
     def close(self) -> None:
         """Close the ledger and the readers returned by `reads`, and release the lock. Safe to call twice."""
-        self._close(OwnerLock.release)
+        self._close(LeaderLock.release)
 
-    def _close(self, release: Callable[[OwnerLock], None]) -> None:
+    def _close(self, release: Callable[[LeaderLock], None]) -> None:
         with self._mutex:
             for reader in list(self._readers):
                 reader.close()
@@ -234,7 +234,7 @@ class SqliteLedger:
             session = self._session
             self._session = None
             if session is not None:
-                # Best effort: the next owner completes whatever fails here.
+                # Best effort: the next leader completes whatever fails here.
                 with suppress(apsw.Error):
                     if session.healthy:
                         self._failpoint("close.begin")
@@ -242,7 +242,7 @@ class SqliteLedger:
                         self._failpoint("close.left")
                         if self._has_deleted and self._holder is not None and self._holder.kind == "owner":
                             self._rewrite_if_small(session.connection)
-                        # Do not let a reader in another process delay the shutdown; the next owner then truncates the
+                        # Do not let a reader in another process delay the shutdown; the next leader then truncates the
                         # log.
                         empty_log(session.connection, 0)
                         self._failpoint("close.emptied")
@@ -301,7 +301,7 @@ class SqliteLedger:
                 return self._begin(holder)
             except BaseException:
                 # Leave no lock file behind for a ledger that was rejected.
-                self._close(OwnerLock.undo)
+                self._close(LeaderLock.undo)
                 raise
 
     def _begin(self, holder: Holder) -> RecoveryState:
@@ -377,7 +377,7 @@ class SqliteLedger:
             running=_TASKS.decode(one("tasks_running")),
             runs=runs_of(connection.execute(sql["runs_unfinished"])),
             releases=_IDS.decode(one("releases_all")),
-            facts=[(owner, key, msgspec.json.decode(text)) for owner, key, text in _FACTS.decode(one("facts_all"))],
+            facts=[(leader, key, msgspec.json.decode(text)) for leader, key, text in _FACTS.decode(one("facts_all"))],
         )
 
     def _require_session(self) -> _Session:

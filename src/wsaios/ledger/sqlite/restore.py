@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable
-from wsaios.ledger.leadership import OwnerLock, current_holder
+from wsaios.ledger.leadership import LeaderLock, current_holder
 from wsaios.ledger.location import Location, files_of, resolve_path
 from wsaios.ledger.sqlite.backup import Advance, backup
 from wsaios.ledger.sqlite.connection import connect_reader, translated
@@ -34,7 +34,7 @@ def restore(location: Location, file: str, advance: Advance) -> Path | None:
         raise ValueError("only a ledger in a file can be restored")
     incoming = Path(f"{ledger}.restoring")
     source = _checked_backup(file, files_of(ledger) | files_of(incoming))
-    lock = OwnerLock(location.name, location.lock)
+    lock = LeaderLock(location.name, location.lock)
     lock.acquire(current_holder("client", "ledger restore", time.time_ns() // 1000), _WAIT_S)
     try:
         files.remove(incoming)

@@ -76,7 +76,7 @@ def _is_upgrade_pending(ledger: str, path: Path, lock: Path) -> bool:
         stored_version = version_of(connection, ledger)
         if stored_version in {0, len(migrations("sqlite"))}:
             return stored_version == 0
-        # An owner of an older release holds the lock too, but it has already recorded itself in the ledger.
+        # A leader of an older release holds the lock too, but it has already recorded itself in the ledger.
         holder = holder_of(lock)
         since_us = connection.execute(statements("sqlite", "recovery")["owner_since"]).get
         return holder is None or holder.since_us > since_us
@@ -87,7 +87,7 @@ def require(connection: apsw.Connection, ledger: str) -> None:
 
     Raises:
         LedgerBroken, LedgerTooNew: see `version_of`.
-        LedgerUnavailable: the schema is older; only an owner may migrate it.
+        LedgerUnavailable: the schema is older; only a leader may migrate it.
     """
     known = len(migrations("sqlite"))
     stored_version = version_of(connection, ledger)

@@ -1,4 +1,4 @@
-"""What a standby sees of a SQLite ledger: its lock, and the owner's facts."""
+"""What a standby sees of a SQLite ledger: its lock, and the leader's facts."""
 
 import asyncio
 from contextlib import closing
@@ -29,7 +29,7 @@ class SqliteWatch:
         return not is_locked(self._location.lock)
 
     async def announce(self, *, willing: bool) -> None:
-        """Do nothing: a client that has seen an owner waits for the next one anyway."""
+        """Do nothing: a client that has seen a leader waits for the next one anyway."""
 
     async def rows(self, name: str, **given: Any) -> list[Any]:
         """Run a named statement and return its rows."""

@@ -1,7 +1,7 @@
 """How requests and answers travel over HTTP, between a client and `wsaios serve`.
 
 The body of a POST to `PATH` is one request; `BatchOpen` is followed by the batch's rows, in chunks. The response has
-one `FromOwner` frame; that of `FollowOpen` has one for each page. Each frame is MessagePack, preceded by its length.
+one `FromLeader` frame; that of `FollowOpen` has one for each page. Each frame is MessagePack, preceded by its length.
 """
 
 from collections.abc import Iterator

@@ -113,7 +113,7 @@ class Closing(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 FromClient = RequestFrame | Drop
-FromOwner = Done | Failed | Closing
+FromLeader = Done | Failed | Closing
 
 
 def answer_type(request: type[Request[Any]]) -> Any:

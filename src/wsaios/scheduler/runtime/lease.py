@@ -28,7 +28,7 @@ class Lease:
         Args:
             ledger: The ledger whose lease is renewed.
             on_round: Called on the event loop in each renewal round.
-            lost: Called on the event loop when a renewal fails, which leaves ownership uncertain.
+            lost: Called on the event loop when a renewal fails, which leaves leadership uncertain.
             warn: Logs a warning.
         """
         self._ledger = ledger

@@ -125,7 +125,7 @@ class Loop:
         self._loaded = asyncio.Event()
 
     async def start(self, who: str, *, first: Sequence[Event] = ()) -> RecoveryState:
-        """Take ownership of the ledger, recover, and start the loop. A stopped loop can be started again.
+        """Take leadership of the ledger, recover, and start the loop. A stopped loop can be started again.
 
         The events in `first` are passed to the first step.
 

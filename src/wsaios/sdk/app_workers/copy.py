@@ -38,7 +38,7 @@ def why_alone(scheduler: Scheduler) -> str | None:
 
 
 async def start_alone(scheduler: Scheduler, reason: str) -> None:
-    """Start a scheduler that runs all tasks itself. If the ledger has an owner, give `reason` in the error or log."""
+    """Start a scheduler that runs all tasks itself. If the ledger has a leader, give `reason` in the error or log."""
     try:
         await scheduler.start()
     except LedgerOwned as error:

@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.config.sections.lanes import SECRET_VARIABLE
 from wsaios.kernel.errors import WsaiosError
 from wsaios.ledger.leadership import COPY_OF, Holder
@@ -40,20 +40,20 @@ class IdleWarning:
             idle_lanes = [lane for lane, silence_s in silences_s.items() if silence_s > _PATIENCE_S]
             if not idle_lanes or self._view.role() != "standby":
                 warned = False
-            elif not warned and (owner := await self._owner()) is not None:
-                warned = not owner.who.startswith(COPY_OF) or max(silences_s.values()) > _COPY_PATIENCE_S
+            elif not warned and (leader := await self._leader()) is not None:
+                warned = not leader.who.startswith(COPY_OF) or max(silences_s.values()) > _COPY_PATIENCE_S
                 if warned:
-                    self._warn(owner, idle_lanes)
+                    self._warn(leader, idle_lanes)
 
-    async def _owner(self) -> Holder | None:
+    async def _leader(self) -> Holder | None:
         try:
-            return await asyncio.to_thread(live_owner, self._url)
+            return await asyncio.to_thread(live_leader, self._url)
         except WsaiosError:
             return None
 
-    def _warn(self, owner: Holder, idle_lanes: list[str]) -> None:
+    def _warn(self, leader: Holder, idle_lanes: list[str]) -> None:
         fields = {"handlers": ", ".join(sorted({name for lane in idle_lanes for name in self._lanes.get(lane, ())}))}
-        if owner.who.startswith(COPY_OF):
+        if leader.who.startswith(COPY_OF):
             cause = f"does not answer in the lanes {', '.join(idle_lanes)}"
             fix = f"give all workers the same lanes and the same {SECRET_VARIABLE}, and check that it is not hung"
         else:
@@ -64,5 +64,5 @@ class IdleWarning:
             )
             if triggers := self._view.declared_triggers():
                 fields["triggers_not_declared"] = ", ".join(triggers)
-        reason = f"the ledger's leader, {owner.described()}, {cause}; {fix}"
+        reason = f"the ledger's leader, {leader.described()}, {cause}; {fix}"
         self._view.log.warning("this worker gets no tasks", **fields, reason=reason)

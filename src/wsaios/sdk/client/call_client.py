@@ -1,6 +1,6 @@
 """The client that a `Scheduler` becomes in a handler that runs on a worker or in a worker process.
 
-There the handler's module has made a `Scheduler` that is never started. Its operations go to the ledger's owner as
+There the handler's module has made a `Scheduler` that is never started. Its operations go to the ledger's leader as
 requests of the running call.
 """
 
@@ -13,7 +13,7 @@ from functools import cache
 from typing import Any, Final
 
 from wsaios.definitions.calls import TaskBuilder
-from wsaios.engines.invoke.leader import IN_WORKER, NO_OWNER, OWNER
+from wsaios.engines.invoke.leader import IN_WORKER, LEADER, NO_LEADER
 from wsaios.engines.local.slot_release import CALL, releasing_slot
 from wsaios.kernel.errors import (
     Fenced,
@@ -37,15 +37,15 @@ from wsaios.transport.connect import Transport
 
 _PAGE: Final = 10_000
 _RETRY_S: Final = 0.2
-_OWNER_AWAY: Final = (Fenced, Interrupted, LedgerUnavailable, NotRunning, Unacknowledged)
+_LEADER_AWAY: Final = (Fenced, Interrupted, LedgerUnavailable, NotRunning, Unacknowledged)
 
 
-def away_from_owner() -> bool:
+def away_from_leader() -> bool:
     """Return whether this code belongs to a call outside the scheduler's process, or to a thread that one started."""
-    owner = OWNER.get()
-    if owner is NO_OWNER:
+    leader = LEADER.get()
+    if leader is NO_LEADER:
         return IN_WORKER.is_set() and threading.current_thread() is not threading.main_thread()
-    return not owner.in_process and CALL.get() is not None
+    return not leader.in_process and CALL.get() is not None
 
 
 def current_attempts() -> list[Attempt]:
@@ -56,19 +56,19 @@ def current_attempts() -> list[Attempt]:
     return call[1].attempts
 
 
-async def ask_owner(request: Request[A], *, keeps_slot: bool = False) -> A:
+async def ask_leader(request: Request[A], *, keeps_slot: bool = False) -> A:
     """Send a request in the name of the current call. A coroutine releases its slot if the request waits for work."""
     with releasing_slot(to_models=keeps_slot) if request.waits else nullcontext():
-        return await asyncio.wrap_future(OWNER.get().ask(current_attempts(), request, keeps_slot=keeps_slot))
+        return await asyncio.wrap_future(LEADER.get().ask(current_attempts(), request, keeps_slot=keeps_slot))
 
 
 def _was_lost(error: WsaiosError) -> bool:
-    """Return whether an upload or a stream failed only because its owner was replaced or lost its ledger."""
-    return isinstance(error, _OWNER_AWAY) or (isinstance(error, InvalidInput) and error.field == "handle")
+    """Return whether an upload or a stream failed only because its leader was replaced or lost its ledger."""
+    return isinstance(error, _LEADER_AWAY) or (isinstance(error, InvalidInput) and error.field == "handle")
 
 
 class _Upload:
-    """A batch upload that keeps its rows, and sends them again if the owner is replaced."""
+    """A batch upload that keeps its rows, and sends them again if the leader is replaced."""
 
     def __init__(self, opening: requests.BatchOpen) -> None:
         self._opening = opening
@@ -85,24 +85,24 @@ class _Upload:
         while True:
             await self._send_all()
             try:
-                return await ask_owner(requests.BatchSeal(self._handle))
+                return await ask_leader(requests.BatchSeal(self._handle))
             except WsaiosError as error:
                 await self._start_over(error)
-            if (stored := await ask_owner(requests.BatchLookUp(self._opening.key))) is not None:
+            if (stored := await ask_leader(requests.BatchLookUp(self._opening.key))) is not None:
                 return stored.batch
 
     async def abort(self) -> None:
         """Discard the upload."""
         with suppress(WsaiosError):
-            await ask_owner(requests.BatchAbort(self._handle))
+            await ask_leader(requests.BatchAbort(self._handle))
 
     async def _send_all(self) -> None:
         while not self._handle or self._sent < len(self._chunks):
             if not self._handle:
-                self._handle = await ask_owner(self._opening)
+                self._handle = await ask_leader(self._opening)
                 continue
             try:
-                await ask_owner(requests.BatchRows(self._handle, self._chunks[self._sent]))
+                await ask_leader(requests.BatchRows(self._handle, self._chunks[self._sent]))
                 self._sent += 1
             except WsaiosError as error:
                 await self._start_over(error)
@@ -116,7 +116,7 @@ class _Upload:
 
 
 class _CallTransport:
-    """A `Transport` over the current call's `Owner`."""
+    """A `Transport` over the current call's `Leader`."""
 
     @property
     def session(self) -> str:
@@ -125,20 +125,20 @@ class _CallTransport:
 
     async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:  # noqa: ARG002  # it has none
         """Send a request and return its answer."""
-        return await ask_owner(request, keeps_slot=request.waits and await keeps_slot_for(request))
+        return await ask_leader(request, keeps_slot=request.waits and await keeps_slot_for(request))
 
     async def upload(self, opening: requests.BatchOpen) -> _Upload:
         """Start the upload of a batch."""
         return _Upload(opening)
 
     async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
-        """Yield pages of finished tasks, each task once, also if the owner is replaced."""
+        """Yield pages of finished tasks, each task once, also if the leader is replaced."""
         seen = IdSet(ranges)
         keeps_slot = await keeps_slot_for(requests.FollowOpen(ranges))
         while True:
-            handle = await ask_owner(requests.FollowOpen(ranges))
+            handle = await ask_leader(requests.FollowOpen(ranges))
             try:
-                while page := await ask_owner(requests.FollowNext(handle, _PAGE), keeps_slot=keeps_slot):
+                while page := await ask_leader(requests.FollowNext(handle, _PAGE), keeps_slot=keeps_slot):
                     yield [row for row in page if seen.mark(row[0])]
             except WsaiosError as error:
                 if not _was_lost(error):
@@ -148,12 +148,12 @@ class _CallTransport:
             finally:
                 # The answer does not matter, and the end of the call closes the stream too.
                 with suppress(WsaiosError):
-                    OWNER.get().ask(current_attempts(), requests.FollowEnd(handle))
+                    LEADER.get().ask(current_attempts(), requests.FollowEnd(handle))
             await asyncio.sleep(_RETRY_S)
 
     async def flush(self) -> None:
-        """Wait until everything that the owner has received is committed."""
-        await ask_owner(requests.Flush())
+        """Wait until everything that the leader has received is committed."""
+        await ask_leader(requests.Flush())
 
     async def close(self) -> None:
         """Do nothing."""
@@ -166,9 +166,9 @@ class CallClient(AsyncClient):
 
     def __init__(self) -> None:
         self._own: Any = _CallTransport()
-        # The owner applies its own limits.
+        # The leader applies its own limits.
         self._calls = TaskBuilder(MAX_MODEL_BYTES)
-        self._skip_owner_checks()
+        self._skip_leader_checks()
 
     @property
     def _transport(self) -> Transport:
@@ -178,11 +178,11 @@ class CallClient(AsyncClient):
     def _token(self) -> str:
         return self._transport.session
 
-    def _with_silent_owner(self, why: Any) -> Any:
+    def _with_silent_leader(self, why: Any) -> Any:
         return why
 
     def _waiting_for(self, _request: Request[Any], /) -> AbstractContextManager[object]:
-        # `ask_owner` reports these waits.
+        # `ask_leader` reports these waits.
         return nullcontext()
 
     async def _pause(self, pause_s: float, /) -> None:

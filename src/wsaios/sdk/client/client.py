@@ -74,7 +74,7 @@ _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0
 _SAMPLED_RANGES: Final = 8
 """How many of the tasks that a handler follows are looked up, to see whether they belong to its tenant."""
-_OWNER_CHECK_S: Final = 5.0
+_LEADER_CHECK_S: Final = 5.0
 """The least time between two checks that a scheduler runs. On PostgreSQL, each check is a query."""
 _UNOWNED: Final = (
     "no worker or scheduler runs on the ledger %s, so the submitted work waits until one starts. If the workers use "
@@ -114,7 +114,7 @@ class AsyncClient(Operations, AsyncCalls):
         self._closed = False
         self._loops: dict[int, asyncio.AbstractEventLoop] = {}
         self._tokens = count(1)
-        self._next_owner_check_s = -math.inf
+        self._next_leader_check_s = -math.inf
         self._calls = TaskBuilder(MAX_FRAME_BYTES - _MARGIN_BYTES)
         self.triggers = Triggers(self.asked)
         self.goals = RemoteGoals(self.asked)
@@ -155,24 +155,24 @@ class AsyncClient(Operations, AsyncCalls):
         self._loops.pop(process, None)
         self._closed = False
 
-    def _expect_owner(self) -> None:
+    def _expect_leader(self) -> None:
         """Keep waiting when no scheduler is running, because one will take over."""
         transport: Any = self._transport_of(os.getpid())
-        transport.expects_owner = True
+        transport.expects_leader = True
 
-    def _skip_owner_checks(self) -> None:
+    def _skip_leader_checks(self) -> None:
         """Log no further warning that the ledger has no scheduler."""
-        self._next_owner_check_s = math.inf
+        self._next_leader_check_s = math.inf
 
     async def _warn_if_unowned(self) -> None:
         """Warn, once in this client's life, if the work that it has just submitted has no scheduler to run it."""
         now_s = time.monotonic()
-        if now_s < self._next_owner_check_s:
+        if now_s < self._next_leader_check_s:
             return
-        self._next_owner_check_s = now_s + _OWNER_CHECK_S
+        self._next_leader_check_s = now_s + _LEADER_CHECK_S
         ledger = await self._transport.unowned_ledger()
-        if ledger is not None and self._next_owner_check_s != math.inf:
-            self._skip_owner_checks()
+        if ledger is not None and self._next_leader_check_s != math.inf:
+            self._skip_leader_checks()
             logging.getLogger("wsaios").warning(_UNOWNED, ledger)
 
     async def aclose(self) -> None:
@@ -185,8 +185,8 @@ class AsyncClient(Operations, AsyncCalls):
         current = self._transport
         self._closed = True
         await current.close()
-        for (owner, _), transport in list(self._transports.items()):
-            if owner == process and transport is not current:
+        for (leader, _), transport in list(self._transports.items()):
+            if leader == process and transport is not current:
                 await transport.close()
         self._loops.pop(process, None)
 
@@ -380,17 +380,17 @@ class AsyncClient(Operations, AsyncCalls):
         if request.deduplicated and not getattr(request, "token", ""):
             request = msgspec.structs.replace(request, token=self._token())
         answer = await self._transport.ask(request)
-        return cast("requests.A", self._with_silent_owner(answer)) if isinstance(answer, Why) else answer
+        return cast("requests.A", self._with_silent_leader(answer)) if isinstance(answer, Why) else answer
 
-    def _with_silent_owner(self, why: Why) -> Why:
-        """Correct an explanation that says there is no owner, if there is one that did not answer."""
+    def _with_silent_leader(self, why: Why) -> Why:
+        """Correct an explanation that says there is no leader, if there is one that did not answer."""
         url = ledger_in_use(self.url)
         if why.cause != "no_scheduler" or is_service(url):
             return why
         with processes.fork_lock():
-            from wsaios.bootstrap.ledgers import live_owner  # noqa: PLC0415  # slow to import
+            from wsaios.bootstrap.ledgers import live_leader  # noqa: PLC0415  # slow to import
 
-        holder = live_owner(url)
+        holder = live_leader(url)
         if holder is None:
             return why
         owned = f"{holder.described()} is this ledger's leader, but is not responding"

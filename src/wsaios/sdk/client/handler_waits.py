@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.awaited_work import are_models, awaited_work, awaits_models
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.invoke.leader import OWNER
+from wsaios.engines.invoke.leader import LEADER
 from wsaios.engines.local.slot_release import CALL
 from wsaios.scheduler.requests import Request
 
@@ -17,7 +17,7 @@ _SHORT_WAIT_S: Final = 0.05
 async def keeps_slot_for(request: Request[Any]) -> bool:
     """Return whether the current call has `keep_slot`, and the request waits only for models."""
     _, run = CALL.get() or (None, None)
-    return run is not None and bool(run.handler.keep_slot) and await awaits_models(OWNER.get(), run.attempts, request)
+    return run is not None and bool(run.handler.keep_slot) and await awaits_models(LEADER.get(), run.attempts, request)
 
 
 def outside_quota(request: Request[Any]) -> AbstractContextManager[object]:
@@ -33,11 +33,11 @@ def outside_quota(request: Request[Any]) -> AbstractContextManager[object]:
 
 async def _stay_outside_quota(run: Execution, request: Request[Any]) -> None:
     await asyncio.sleep(_SHORT_WAIT_S)
-    owner = OWNER.get()
-    work = await awaited_work(owner, run.attempts, request)
+    leader = LEADER.get()
+    work = await awaited_work(leader, run.attempts, request)
     for_model = bool(run.handler.keep_slot) and are_models(work)
     if any(view.tenant == run.attempts[0].tenant for view in work):
-        wait = owner.wait_in_slot(run.attempts, for_model=for_model)
+        wait = leader.wait_in_slot(run.attempts, for_model=for_model)
         try:
             await asyncio.Future()
         finally:

@@ -1,11 +1,11 @@
-"""The errors of a command whose work the ledger's owner cannot do."""
+"""The errors of a command whose work the ledger's leader cannot do."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from wsaios.batches.sharing.parents import has_other_provider, is_parent
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.config.file import read_config
 from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler, WsaiosError
 from wsaios.kernel.message import option
@@ -21,14 +21,14 @@ def owned(url: str, holder: Holder, advice: str) -> LedgerOwned:
 
 
 def refuse_other_provider(url: str, holder: Holder) -> None:
-    """Raise `LedgerOwned` if the owner has started this command, and would send its work to another server."""
+    """Raise `LedgerOwned` if the leader has started this command, and would send its work to another server."""
     if is_parent(holder) and has_other_provider(holder):
         raise owned(url, holder, "it started this command, but uses a different server or key; use the same for both")
 
 
 @contextmanager
-def using_owner(url: str, holder: Holder) -> Iterator[None]:
-    """Raise `LedgerOwned` with what to do, if the block finds that the ledger's owner cannot run its batch."""
+def using_leader(url: str, holder: Holder) -> Iterator[None]:
+    """Raise `LedgerOwned` with what to do, if the block finds that the ledger's leader cannot run its batch."""
     try:
         yield
     except UnknownHandler as error:
@@ -37,7 +37,7 @@ def using_owner(url: str, holder: Holder) -> Iterator[None]:
             advice = f"it does not have {error.name}, which wsaios.toml calls {name}, so use that name, stop it"
         raise owned(url, holder, advice) from error
     except (LedgerOwned, NoOwner) as error:
-        if live_owner(url) is None:
+        if live_leader(url) is None:
             raise
         raise owned(url, holder, "it doesn't accept other work, so wait until it has finished") from error
 

@@ -1,4 +1,4 @@
-"""Acquire and release ownership of the ledger. A scheduler may do so several times."""
+"""Acquire and release leadership of the ledger. A scheduler may do so several times."""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -17,7 +17,7 @@ _WARN_AFTER_POLLS: Final = 3
 
 
 class Duty(Protocol):
-    """Work that only the owner of the ledger does."""
+    """Work that only the leader of the ledger does."""
 
     def begin(self) -> None:
         """Start it in the background."""
@@ -27,7 +27,7 @@ class Duty(Protocol):
 
 
 class Prerequisite(Protocol):
-    """State that the owner loads from the ledger before it starts tasks or answers other processes."""
+    """State that the leader loads from the ledger before it starts tasks or answers other processes."""
 
     async def begin(self) -> None:
         """Load it; the core is running."""
@@ -36,15 +36,15 @@ class Prerequisite(Protocol):
         """Give it up. It may not have begun."""
 
 
-class Ownership:
+class Leadership:
     """Starts and stops everything that runs only while this scheduler owns the ledger."""
 
     def __init__(self, url: str, wiring: Wiring, resolver: HandlerResolver, declarations: Declarations) -> None:
         self.epoch = 0
         self.interrupted_tasks = 0
-        """How many running tasks the previous owner left behind that continue on no worker and at no provider."""
+        """How many running tasks the previous leader left behind that continue on no worker and at no provider."""
         self.copy_name: str | None = None
-        """If the scheduler is a copy of an application, the name under which others see it as the owner."""
+        """If the scheduler is a copy of an application, the name under which others see it as the leader."""
         self.duties: list[Duty] = []
         self.prerequisites: list[Prerequisite] = []
         self._url = absolute_url(url)
@@ -53,7 +53,7 @@ class Ownership:
         self._declarations = declarations
         self._dispatcher: Callable[..., Dispatcher] | None = None
         self._server = server_for(url, wiring)
-        self._owner_retention_s = math.inf
+        self._leader_retention_s = math.inf
         self._shorter_polls = 0
 
     def answer_with(self, dispatcher: Callable[..., Dispatcher]) -> None:
@@ -113,24 +113,24 @@ class Ownership:
         self._wiring.changes.coalesce()
 
     def follow(self, facts: Sequence[tuple[str, str, object]], changed_us: Mapping[tuple[str, str], int]) -> None:
-        """Load the facts of the current owner. If a fact was changed both here and there, the later change wins."""
+        """Load the facts of the current leader. If a fact was changed both here and there, the later change wins."""
         self._wiring.standby_changes.follow(facts, changed_us)
         self._wiring.load(facts)
         if self._wiring.remote is not None:
             self._wiring.remote.follow(facts)
-        self._owner_retention_s = retention_of(facts)
+        self._leader_retention_s = retention_of(facts)
 
     def check_retention(self) -> None:
-        """Warn once if the owner's retention is shorter than this scheduler's.
+        """Warn once if the leader's retention is shorter than this scheduler's.
 
-        The warning needs three consecutive polls, because a new owner may not have stored its retention yet.
+        The warning needs three consecutive polls, because a new leader may not have stored its retention yet.
         """
-        shorter = self._owner_retention_s < (self._wiring.settings.retention_s or 0)
+        shorter = self._leader_retention_s < (self._wiring.settings.retention_s or 0)
         self._shorter_polls = self._shorter_polls + 1 if shorter else 0
         if self._shorter_polls == _WARN_AFTER_POLLS:
             message = "the leader has a shorter retention than this standby"
             hint = "let this scheduler take over, or give both the same retention"
-            self._wiring.log.warning(message, retention_s=self._owner_retention_s, reason=hint)
+            self._wiring.log.warning(message, retention_s=self._leader_retention_s, reason=hint)
 
     async def end(self) -> None:
         """Shut down and release the ledger. Safe to call twice."""
@@ -144,5 +144,5 @@ class Ownership:
         self._server = server_for(self._url, self._wiring, self._dispatcher)
 
     def abandon(self) -> None:
-        """Release the ledger as a crash would, without the event loop. Running tasks restart under the next owner."""
+        """Release the ledger as a crash would, without the event loop. Running tasks restart under the next leader."""
         self._wiring.ledger.close()

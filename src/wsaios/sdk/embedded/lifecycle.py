@@ -12,7 +12,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.local.slot_release import CALL
 from wsaios.ledger.location import Location
 from wsaios.sdk.embedded.interactive import is_interactive
-from wsaios.sdk.embedded.leadership import Ownership
+from wsaios.sdk.embedded.leadership import Leadership
 from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.embedded.signals import Signals, end_by_sigterm
 from wsaios.sdk.embedded.standby import Standby
@@ -33,7 +33,7 @@ class LifecycleMixin(ABC):
     standby: Standby | None
     _wiring: Wiring
     _startup: Startup
-    _ownership: Ownership
+    _leadership: Leadership
     _location: Location
 
     def __init__(self) -> None:
@@ -136,7 +136,7 @@ class LifecycleMixin(ABC):
                     await other.stop()
                 else:
                     STARTED.discard(other)
-                    await asyncio.to_thread(other._ownership.abandon)  # noqa: SLF001
+                    await asyncio.to_thread(other._leadership.abandon)  # noqa: SLF001
 
     async def _serve(self, stop_requested: asyncio.Event) -> None:
         if not stop_requested.is_set():

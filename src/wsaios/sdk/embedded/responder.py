@@ -7,7 +7,7 @@ from wsaios.sdk.operations import Operations
 
 
 class SchedulerResponder:
-    """Answers requests in this process if the scheduler owns the ledger, and otherwise through the owner.
+    """Answers requests in this process if the scheduler owns the ledger, and otherwise through the leader.
 
     Batch uploads and completion streams belong to one connection; use `submit_many` and `as_completed` for those.
     """

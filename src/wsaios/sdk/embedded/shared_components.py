@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 
-from wsaios.engines.invoke.leader import OWNER
+from wsaios.engines.invoke.leader import LEADER
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess, call_of
 from wsaios.sdk.client.call_client import current_attempts
@@ -13,7 +13,7 @@ from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy
 
 
 class ComponentProxy(LoopBoundProxy[Any]):
-    """Calls the component in this process or, while `is_remote`, the one of the ledger's owner."""
+    """Calls the component in this process or, while `is_remote`, the one of the ledger's leader."""
 
     def __init__(self, binding: LoopBinding, components: object, name: str, is_remote: Callable[[], bool]) -> None:
         super().__init__(binding, getattr(components, name))
@@ -32,4 +32,4 @@ class ComponentProxy(LoopBoundProxy[Any]):
 
 
 def _send(call: ComponentCall) -> bytes:
-    return OWNER.get().call_component(current_attempts(), call)
+    return LEADER.get().call_component(current_attempts(), call)

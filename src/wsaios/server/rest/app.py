@@ -84,7 +84,7 @@ class Health(TypedDict):
 
 
 class Readiness(TypedDict):
-    """The scheduler accepts work, as the ledger's owner or as a standby."""
+    """The scheduler accepts work, as the ledger's leader or as a standby."""
 
     role: str
 

@@ -44,13 +44,13 @@ def socket_of(ledger: Path) -> Path | None:
 
 
 async def connect(path: Path, protocol: P) -> P:
-    """Connect the protocol to the owner. Raises `PermissionError` for another user's, and `OSError` if none listens."""
+    """Connect the protocol to the leader. Raises `PermissionError` for another user's, or `OSError` if none listens."""
     await asyncio.get_running_loop().create_unix_connection(lambda: protocol, str(path))
     return protocol
 
 
 class SocketAddress:
-    """Creates and removes an owner's socket file. Use it only while holding the ledger's lock."""
+    """Creates and removes a leader's socket file. Use it only while holding the ledger's lock."""
 
     def __init__(self, ledger: Path) -> None:
         self._ledger = ledger
@@ -68,7 +68,7 @@ class SocketAddress:
             raise
 
     def bind(self) -> socket.socket:
-        """Return a bound socket with mode 0600 that is not listening yet. A dead owner's socket is replaced.
+        """Return a bound socket with mode 0600 that is not listening yet. A dead leader's socket is replaced.
 
         Raises:
             LedgerUnavailable: another kind of file has that path, or the file system does not support sockets.
@@ -96,7 +96,7 @@ class SocketAddress:
         """Remove the socket file and its symlink. Call it while still holding the lock; calling it twice is safe."""
         while self._created:
             path, made = self._created.pop()
-            # If the ledger was deleted while this owner ran, the path may now belong to another owner.
+            # If the ledger was deleted while this leader ran, the path may now belong to another leader.
             if file_id(path, follow=False) == made:
                 path.unlink(missing_ok=True)
 

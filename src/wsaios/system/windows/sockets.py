@@ -1,7 +1,7 @@
-"""The way from a client to a ledger's owner: a TCP port on 127.0.0.1.
+"""The way from a client to a ledger's leader: a TCP port on 127.0.0.1.
 
-A notebook's event loop cannot use named pipes. Every user can reach the port, so the owner writes it with two secrets
-into a file that only its own user can open. The client sends the first secret, and the owner answers with the second.
+A notebook's event loop cannot use named pipes. Every user can reach the port, so the leader writes it with two secrets
+into a file that only its own user can open. The client sends the first secret, and the leader answers with the second.
 """
 
 import asyncio
@@ -82,7 +82,7 @@ class _Guard(asyncio.Protocol):
         protocol.data_received(self._received[_SECRET_BYTES:])
 
 
-class _OwnerGuard(_Guard):
+class _LeaderGuard(_Guard):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         asyncio.get_running_loop().call_later(_SECRET_WAIT_S, self._end_if_silent)
@@ -93,7 +93,7 @@ class _OwnerGuard(_Guard):
 
 
 class _ClientGuard(_Guard):
-    """The protocol may write at once, but it sends no request before it has read the owner's greeting."""
+    """The protocol may write at once, but it sends no request before it has read the leader's greeting."""
 
     def __init__(self, address: _Address, protocol: asyncio.Protocol) -> None:
         super().__init__(address.owner_secret, lambda _: protocol)
@@ -124,12 +124,12 @@ def socket_of(ledger: Path) -> Path:
 
 
 async def connect(path: Path, protocol: P) -> P:
-    """Connect the protocol to the owner. Raises `PermissionError` for another user's, and `OSError` if none listens."""
+    """Connect the protocol to the leader. Raises `PermissionError` for another user's, or `OSError` if none listens."""
     try:
         address = msgspec.json.decode(path.read_bytes(), type=_Address)  # noqa: ASYNC240  # a small local file
     except msgspec.DecodeError:
         raise ConnectionRefusedError from None
-    # Windows takes two seconds to refuse a connection, and another program may have a dead owner's port by now.
+    # Windows takes two seconds to refuse a connection, and another program may have a dead leader's port by now.
     if processes.started(address.pid) not in {address.started, "running"}:
         raise ConnectionRefusedError
     await asyncio.get_running_loop().create_connection(lambda: _ClientGuard(address, protocol), _HOST, address.port)
@@ -137,7 +137,7 @@ async def connect(path: Path, protocol: P) -> P:
 
 
 class SocketAddress:
-    """Creates and removes the file with an owner's port. Use it only while holding the ledger's lock."""
+    """Creates and removes the file with a leader's port. Use it only while holding the ledger's lock."""
 
     def __init__(self, ledger: Path) -> None:
         self._ledger = ledger
@@ -161,7 +161,7 @@ class SocketAddress:
             bound = listen_tcp(_HOST, 0, backlog)
             self._write(_Address(bound.getsockname()[1], pid, processes.started(pid), client_secret, owner_secret))
             return await asyncio.get_running_loop().create_server(
-                lambda: _OwnerGuard(client_secret, admit), sock=bound, backlog=backlog
+                lambda: _LeaderGuard(client_secret, admit), sock=bound, backlog=backlog
             )
         except BaseException as error:
             if bound is not None:

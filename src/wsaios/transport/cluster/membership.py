@@ -78,10 +78,10 @@ class Membership:
         await etcd.close()
 
     def may_take_over(self, free_for_s: float) -> bool:
-        """Return whether this standby may acquire a ledger that has had no owner for so long.
+        """Return whether this standby may acquire a ledger that has had no leader for so long.
 
         The elected successor may at once. Any other may after one lease, so that neither a successor that fails to
-        take over nor the loss of etcd stops the work. That is safe because the ledger admits only one owner.
+        take over nor the loss of etcd stops the work. That is safe because the ledger admits only one leader.
         """
         elected = successor_of(self._members)
         return (elected is not None and elected.id == self._id) or free_for_s >= self._config.lease_s

@@ -119,7 +119,7 @@ class HttpClient:
 
     def _retry(self, **kind: bool) -> RetryState:
         seen_s = time.monotonic() if self._connection.answered else -math.inf
-        return RetryState(self._connection.name, self._retry_s, owner_seen_s=seen_s, **kind)
+        return RetryState(self._connection.name, self._retry_s, leader_seen_s=seen_s, **kind)
 
 
 class HttpUpload:

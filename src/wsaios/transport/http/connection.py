@@ -21,7 +21,7 @@ from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NoOwner, Unaut
 from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.scheduler.api import http_frames
 from wsaios.scheduler.api.errors import decode_error
-from wsaios.scheduler.api.messages import Closing, Failed, FromOwner
+from wsaios.scheduler.api.messages import Closing, Failed, FromLeader
 from wsaios.system import sockets
 from wsaios.transport.retry import ConnectionLost
 
@@ -30,7 +30,7 @@ _CERT_VARIABLE: Final = "WSAIOS_CLIENT_CERT"
 _CERT_KEY_VARIABLE: Final = "WSAIOS_CLIENT_KEY"
 _KEY: Final = re.compile(r"[ -~]+")
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=10, sock_read=120)
-_FRAME: Final = msgspec.msgpack.Decoder(FromOwner)
+_FRAME: Final = msgspec.msgpack.Decoder(FromLeader)
 
 
 class _Pool(aiohttp.TCPConnector):

@@ -2,18 +2,18 @@
 
 Details of the design in docs/adr/0026:
 
-- Clients validate names, options, parents and keys. Errors that only the owner can detect fail the task.
+- Clients validate names, options, parents and keys. Errors that only the leader can detect fail the task.
 - Clients claim idempotency keys in their own transaction, and retry instead of blocking on an uncommitted key. The
-  owner's keyed submissions use the intake too, so its commits never wait for a client.
+  leader's keyed submissions use the intake too, so its commits never wait for a client.
 - Parents are protected from pruning by a column of the row and, until it commits, by one of 64 shared advisory locks.
-  Row locks would block the owner.
+  Row locks would block the leader.
 - Cancelling a lane or everything marks the rows already in the intake.
 - After a broken connection, a client terminates its old session before it checks for its row.
-- Requests to the owner use two unlogged tables. Each request records the epoch that took it, so after a crash the
+- Requests to the leader use two unlogged tables. Each request records the epoch that took it, so after a crash the
   client knows whether it had started.
 - A sequence rate-limits NOTIFY across clients; a user without rights on it is limited alone. For `submit_in`, a
   deferred trigger notifies.
 - Waiting clients read outcomes in order of completion (`outcome_by_end`), not task by task.
-- The owner reads at most 16 MiB at a time. It favours single tasks, the first rows of each batch, rows that a request
-  names, and batches that are running out of rows. An owner with `serves=False` admits nothing.
+- The leader reads at most 16 MiB at a time. It favours single tasks, the first rows of each batch, rows that a request
+  names, and batches that are running out of rows. A leader with `serves=False` admits nothing.
 """

@@ -42,7 +42,7 @@ class PostgresBatchUpload:
             with_ledger: runs the first write, creating the ledger if it does not exist.
             keep: exempts the batch's rows from pruning.
             meta: the batch's metadata.
-            key: identifies the batch for `BatchFind`, once the owner has admitted it.
+            key: identifies the batch for `BatchFind`, once the leader has admitted it.
         """
         self._with_ledger = with_ledger
         self._writer = writer

@@ -24,23 +24,23 @@ _NOTHING: Final = Body(0)
 
 
 class CompletionListener:
-    """Delivers completions and the owner's replies to the waiting callers, and tracks whether an owner is running."""
+    """Delivers completions and the leader's replies to the waiting callers, and tracks whether a leader is running."""
 
     def __init__(self, url: str, waiters: Waiters, retry_s: float) -> None:
-        """Prepare the listener. `retry_s` is how long an owner that went away may take to come back."""
+        """Prepare the listener. `retry_s` is how long a leader that went away may take to come back."""
         self._wakeup = Wakeup()
         self.link = SharedConnection(url, on_notify=self._wakeup.wake)
         self._waiters = waiters
         self._retry_s = retry_s
         # The futures from `abandoned`, each with the time at which its wait began.
-        self._owner_waits: dict[asyncio.Future[None], float] = {}
+        self._leader_waits: dict[asyncio.Future[None], float] = {}
         self._gone_s: float | None = None
         self._waiting = 0
         self._cursor = (0, 0)
         self._lock = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
         self._seen_s = float("-inf")
-        self._owner: Holder | None = None
+        self._leader: Holder | None = None
         self._clean = True
         self._lost_sessions = 0
         self.answers: dict[int, asyncio.Future[bytes]] = {}
@@ -62,7 +62,7 @@ class CompletionListener:
         finally:
             self._waiting -= 1
 
-    async def owner(self, *, now: bool = False) -> Holder | None:
+    async def leader(self, *, now: bool = False) -> Holder | None:
         """Return the scheduler that owns the ledger, or None. Without `now`, the answer may be up to 1 s old.
 
         Raises:
@@ -70,14 +70,14 @@ class CompletionListener:
         """
         if now or time.monotonic() - self._seen_s > _POLL_S:
             claim = await self.link.ask(claim_of)
-            self._owner = None if claim.free or claim.holder.kind != "owner" else claim.holder
+            self._leader = None if claim.free or claim.holder.kind != "owner" else claim.holder
             self._seen_s = time.monotonic()
             self._clean = claim.clean
-            if self._owner is not None:
+            if self._leader is not None:
                 self._gone_s = None
             elif self._gone_s is None:
                 self._gone_s = self._seen_s
-        return self._owner
+        return self._leader
 
     async def has_standby(self) -> bool:
         """Return whether a standby scheduler is ready to take over.
@@ -89,21 +89,21 @@ class CompletionListener:
 
     @asynccontextmanager
     async def abandoned(self) -> AsyncIterator["asyncio.Future[None]"]:
-        """Yield a future that completes when no owner has been running for `retry_s`.
+        """Yield a future that completes when no leader has been running for `retry_s`.
 
-        It completes at once if there is no standby and the last owner shut down cleanly, or there never was one.
+        It completes at once if there is no standby and the last leader shut down cleanly, or there never was one.
         """
-        no_owner: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        if await self.owner(now=self._owner is None) is None and self._clean and not await self.has_standby():
-            no_owner.set_result(None)
-        self._owner_waits[no_owner] = time.monotonic()
+        no_leader: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        if await self.leader(now=self._leader is None) is None and self._clean and not await self.has_standby():
+            no_leader.set_result(None)
+        self._leader_waits[no_leader] = time.monotonic()
         try:
-            yield no_owner
+            yield no_leader
         finally:
-            del self._owner_waits[no_owner]
+            del self._leader_waits[no_leader]
 
     def fail_replies(self) -> None:
-        """Fail every wait for a reply from the owner with `ConnectionLost`."""
+        """Fail every wait for a reply from the leader with `ConnectionLost`."""
         for reply in self.answers.values():
             if not reply.done():
                 reply.set_exception(ConnectionLost("the client was closed"))
@@ -153,11 +153,11 @@ class CompletionListener:
         if batches:
             finished = await self.link.rows("batches_over", ids=batches)
             self._waiters.wake_batches([batch_id for (batch_id,) in finished])
-        if self._owner_waits and await self.owner() is None and self._gone_for_s() > self._retry_s:
-            for no_owner, since_s in self._owner_waits.items():
-                # Give each waiter the full `retry_s`: owners may have come and gone while nothing was polling.
-                if not no_owner.done() and time.monotonic() - since_s > self._retry_s:
-                    no_owner.set_result(None)
+        if self._leader_waits and await self.leader() is None and self._gone_for_s() > self._retry_s:
+            for no_leader, since_s in self._leader_waits.items():
+                # Give each waiter the full `retry_s`: leaders may have come and gone while nothing was polling.
+                if not no_leader.done() and time.monotonic() - since_s > self._retry_s:
+                    no_leader.set_result(None)
 
     async def _scan(self) -> None:
         while True:

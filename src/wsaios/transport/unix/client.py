@@ -1,4 +1,4 @@
-"""The client transport for a SQLite ledger: the owner's socket if a scheduler is running, otherwise offline access."""
+"""The client transport for a SQLite ledger: the leader's socket if a scheduler is running, otherwise offline access."""
 
 import asyncio
 import math
@@ -36,11 +36,11 @@ class SocketClient:
     """A client of one SQLite ledger. It reconnects whenever the connection breaks.
 
     Attributes:
-        expects_owner: keep waiting when no scheduler is running, because one is going to start.
+        expects_leader: keep waiting when no scheduler is running, because one is going to start.
     """
 
     def __init__(self, url: str, retry_s: float = RETRY_S) -> None:
-        """Prepare the client. `retry_s` is how long a request whose answer was lost waits for an owner to come back.
+        """Prepare the client. `retry_s` is how long a request whose answer was lost waits for a leader to come back.
 
         Raises:
             InvalidInput: the ledger is in memory, so another process cannot reach it.
@@ -52,14 +52,14 @@ class SocketClient:
         self.name = location.name
         self.retry_s = retry_s
         self.session = token_hex(8)
-        self.expects_owner = False
+        self.expects_leader = False
         self._missing_since_s: float | None = None
         self._url = url
         self._path = path
         self._offline: OfflineAccess | None = None
         self._fork_lock = processes.fork_lock()
         self._connection: Connection | None = None
-        self._owner_seen_s = -math.inf
+        self._leader_seen_s = -math.inf
         self._connecting = asyncio.Lock()
         self._handshake_timeouts = 0
         self._closed = False
@@ -75,18 +75,18 @@ class SocketClient:
         return self._offline
 
     @property
-    def _last_owner_s(self) -> float:
-        """When an owner was last seen, by the monotonic clock."""
-        if self.expects_owner:
+    def _last_leader_s(self) -> float:
+        """When a leader was last seen, by the monotonic clock."""
+        if self.expects_leader:
             return time.monotonic()
-        return self._owner_seen_s if self._connection is None or self._connection.alive else self._connection.gone_s
+        return self._leader_seen_s if self._connection is None or self._connection.alive else self._connection.gone_s
 
     async def connect(self) -> Connection | None:
-        """Return a connection to the owner, connecting if needed, or None if no owner is listening.
+        """Return a connection to the leader, connecting if needed, or None if no leader is listening.
 
         Raises:
-            WrongVersion, LedgerUnavailable: an owner is listening but refuses the connection or does not respond.
-            ConnectionLost: the owner went away during the handshake.
+            WrongVersion, LedgerUnavailable: a leader is listening but refuses the connection or does not respond.
+            ConnectionLost: the leader went away during the handshake.
         """
         if self._connection is not None and self._connection.alive:
             return self._connection
@@ -97,7 +97,7 @@ class SocketClient:
                 if self._handshake_timeouts != before:
                     # Another request's handshake has just timed out. Fail now instead of waiting that long again.
                     raise not_responding(self.name)
-                self._owner_seen_s = self._last_owner_s
+                self._leader_seen_s = self._last_leader_s
                 try:
                     self._connection = await self._connect() or await self._await_takeover()
                 except LedgerUnavailable as error:
@@ -110,12 +110,12 @@ class SocketClient:
             return self._connection
 
     async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
-        """Send a request and return its answer, retrying across a restart of the owner.
+        """Send a request and return its answer, retrying across a restart of the leader.
 
-        With `no_deadline`, wait for an owner without a time limit.
+        With `no_deadline`, wait for a leader without a time limit.
 
         Raises:
-            Unacknowledged: the answer to a write was lost, and no owner came back to confirm the outcome.
+            Unacknowledged: the answer to a write was lost, and no leader came back to confirm the outcome.
             NoOwner: the request needs a scheduler and none is running.
             LedgerOwned: the running scheduler accepts no clients.
         """
@@ -132,8 +132,8 @@ class SocketClient:
                     self.retry_s,
                     writes=request.writes,
                     waits=request.waits,
-                    no_deadline=no_deadline or (request.waits and self.expects_owner),
-                    owner_seen_s=self._last_owner_s,
+                    no_deadline=no_deadline or (request.waits and self.expects_leader),
+                    leader_seen_s=self._last_leader_s,
                 )
                 wanted = already_applied(request, error) if retry.lost else None
                 if wanted is not None:
@@ -149,7 +149,7 @@ class SocketClient:
         """
         pending = IdSet(ranges)
         retry = RetryState(
-            self.name, self.retry_s, waits=True, no_deadline=self.expects_owner, owner_seen_s=self._last_owner_s
+            self.name, self.retry_s, waits=True, no_deadline=self.expects_leader, leader_seen_s=self._last_leader_s
         )
         while pending.left:
             connection = None
@@ -171,12 +171,12 @@ class SocketClient:
     async def unowned_ledger(self) -> str | None:
         """Return the ledger's absolute path, unless a scheduler is connected or a standby may be taking over."""
         connected = self._connection is not None and self._connection.alive
-        if connected or time.monotonic() - self._last_owner_s < _TAKEOVER_S:
+        if connected or time.monotonic() - self._last_leader_s < _TAKEOVER_S:
             return None
         return str(self._path)
 
     async def flush(self) -> None:
-        """Wait until everything that the owner has received is committed; return at once if there is no owner."""
+        """Wait until everything that the leader has received is committed; return at once if there is no leader."""
         try:
             connection = await self.connect()
         except ConnectionLost:
@@ -204,9 +204,9 @@ class SocketClient:
             raise InvalidInput("client", "it is closed; create a new one")
 
     async def _await_takeover(self) -> Connection | None:
-        """Give an expected owner time to start: a task submitted offline lacks its handler's default options."""
+        """Give an expected leader time to start: a task submitted offline lacks its handler's default options."""
         self._missing_since_s = since_s = self._missing_since_s or time.monotonic()
-        while self.expects_owner and not self._closed and time.monotonic() < since_s + _TAKEOVER_S:
+        while self.expects_leader and not self._closed and time.monotonic() < since_s + _TAKEOVER_S:
             await asyncio.sleep(_POLL_S)
             if (connection := await self._connect()) is not None:
                 return connection

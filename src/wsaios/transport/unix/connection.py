@@ -1,4 +1,4 @@
-"""A client's socket connection to the owner, which multiplexes concurrent requests."""
+"""A client's socket connection to the leader, which multiplexes concurrent requests."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ from wsaios.scheduler.api.messages import (
     Closing,
     Done,
     Drop,
-    FromOwner,
+    FromLeader,
     Hello,
     Refused,
     RequestFrame,
@@ -40,17 +40,17 @@ _NOT_RESPONDING: Final = (
 )
 _MAX_WAITS: Final = 10_000
 _End = BatchAbort | FollowEnd
-"""Requests that close a stream. They must reach the owner even if the caller stops waiting for the answer."""
+"""Requests that close a stream. They must reach the leader even if the caller stops waiting for the answer."""
 _ENDED_BY: Final[dict[type, type[_End]]] = {BatchOpen: BatchAbort, FollowOpen: FollowEnd}
 
 
 def not_responding(ledger: str) -> LedgerUnavailable:
-    """Return the error for an owner that listens on its socket but does not respond."""
+    """Return the error for a leader that listens on its socket but does not respond."""
     return LedgerUnavailable(ledger, _NOT_RESPONDING, still=True)
 
 
 class Connection(asyncio.Protocol):
-    """One connection to the owner. It does not reconnect: once it is lost, open a new one."""
+    """One connection to the leader. It does not reconnect: once it is lost, open a new one."""
 
     def __init__(self, ledger: str, path: Path) -> None:
         """Create the protocol object. `ledger` is the ledger's name in messages, and `path` is the socket's path."""
@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
         self.gone_s = math.inf
         """When the connection was lost, by the monotonic clock; infinite while it is open."""
         self._greetings = msgspec.msgpack.Decoder(WelcomeWithProblem | Refused | Closing)
-        self._answers = msgspec.msgpack.Decoder(FromOwner)
+        self._answers = msgspec.msgpack.Decoder(FromLeader)
         self._encode = msgspec.msgpack.Encoder().encode
         self._decoders: dict[type, msgspec.msgpack.Decoder[Any]] = {}
         self.problem = ""
@@ -79,11 +79,11 @@ class Connection(asyncio.Protocol):
 
     @classmethod
     async def open(cls, path: Path, hello: Hello, ledger: str) -> "Connection":
-        """Connect to the owner and complete the handshake.
+        """Connect to the leader and complete the handshake.
 
         Raises:
-            OSError: no process is listening, or the owner has stopped listening before it read the handshake.
-            WrongVersion, LedgerUnavailable: the owner refuses the connection or does not respond.
+            OSError: no process is listening, or the leader has stopped listening before it read the handshake.
+            WrongVersion, LedgerUnavailable: the leader refuses the connection or does not respond.
         """
         connection = await sockets.connect(path, cls(ledger, path))
         try:
@@ -94,7 +94,7 @@ class Connection(asyncio.Protocol):
         return connection
 
     async def handshake(self, hello: Hello) -> None:
-        """Perform the handshake, and raise if the owner refuses or does not respond. It must precede any request."""
+        """Perform the handshake, and raise if the leader refuses or does not respond. It must precede any request."""
         self._hello = hello
         if not await self.send_hello(hello):
             raise not_responding(self._ledger)
@@ -118,7 +118,7 @@ class Connection(asyncio.Protocol):
         """Send a request and return its answer.
 
         Raises:
-            WsaiosError: the owner answered with this error.
+            WsaiosError: the leader answered with this error.
             ConnectionLost: the connection ended before the answer arrived.
             InvalidInput: the request is too large for one frame.
         """
@@ -205,7 +205,7 @@ class Connection(asyncio.Protocol):
         try:
             probe = await sockets.connect(self._path, Connection(self._ledger, self._path))
         except OSError:
-            # The owner is gone, and this connection is about to be closed.
+            # The leader is gone, and this connection is about to be closed.
             return False
         try:
             # Use a new session id: with the same one, the probe would replace this connection.

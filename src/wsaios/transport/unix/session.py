@@ -1,4 +1,4 @@
-"""The owner's side of one client connection, with limits and validation that isolate it from other clients."""
+"""The leader's side of one client connection, with limits and validation that isolate it from other clients."""
 
 import asyncio
 from collections.abc import Callable, Coroutine

@@ -7,7 +7,7 @@ import pytest
 
 import wsaios
 from wsaios.batches.sharing import ledger_sharing
-from wsaios.ledger.leadership import OwnerLock, current_holder
+from wsaios.ledger.leadership import LeaderLock, current_holder
 
 
 def shout(text):
@@ -24,7 +24,7 @@ def lock(tmp_path, monkeypatch):
     """The lock of a run that accepts no connections."""
     monkeypatch.chdir(tmp_path)
     holder = msgspec.structs.replace(current_holder("owner", "batch run of a.csv", 1), host="box", is_run=True)
-    lock = OwnerLock("work.db", Path("work.db.lock"))
+    lock = LeaderLock("work.db", Path("work.db.lock"))
     lock.acquire(holder, 0.0)
     yield lock
     lock.drop()

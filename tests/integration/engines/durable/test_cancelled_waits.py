@@ -10,7 +10,7 @@ from tests.integration.engines.durable.helpers import log_reader
 from tests.polling import eventually
 from wsaios import Context, Scheduler, errors
 from wsaios.engines.invoke.durable.order import let_others_react
-from wsaios.engines.local.leader import LocalOwner
+from wsaios.engines.local.leader import LocalLeader
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.requests import AwaitStep, ListWaits, SignalTask
 from wsaios.sdk.embedded.scheduler import view_of
@@ -35,7 +35,7 @@ class Network:
 @pytest.fixture
 def network(monkeypatch):
     made = Network()
-    answer = LocalOwner._answer  # noqa: SLF001  # the delay has to lie between the commit and the function
+    answer = LocalLeader._answer  # noqa: SLF001  # the delay has to lie between the commit and the function
 
     async def delayed(owner, attempts, request):
         if made.is_cut:
@@ -46,7 +46,7 @@ def network(monkeypatch):
             await made.release.wait()
         return step
 
-    monkeypatch.setattr(LocalOwner, "_answer", delayed)
+    monkeypatch.setattr(LocalLeader, "_answer", delayed)
     return made
 
 

@@ -15,7 +15,7 @@ from tests.integration.sdk.embedded.conftest import Gate
 from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Client, Scheduler
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, Unacknowledged, UnknownTask
 from wsaios.kernel.extras import install_command
@@ -124,10 +124,10 @@ async def test_a_second_scheduler_that_serves_no_clients_gets_an_error_naming_th
     async with _scheduler(url):
         with pytest.raises(LedgerOwned, match="is in use by"):
             await Scheduler(url, settings=Settings(serves=False)).start()
-        holder = await asyncio.to_thread(live_owner, url)
+        holder = await asyncio.to_thread(live_leader, url)
         assert holder is not None
         assert holder.kind == "owner"
-    assert await asyncio.to_thread(live_owner, url) is None
+    assert await asyncio.to_thread(live_leader, url) is None
 
 
 @pytest.mark.slow
@@ -145,7 +145,7 @@ async def test_a_commit_that_waits_in_the_server_for_longer_than_the_lease_costs
             waits = asyncio.create_task(scheduler.submit("double", {"n": 4}))
             left_s = "lease_until_us / 1e6 - extract(epoch FROM clock_timestamp()) + 0.1"
             await connection.execute(f"SELECT pg_sleep(greatest({left_s}, 0)) FROM {schema}.owner")
-            assert await asyncio.to_thread(live_owner, url) is not None
+            assert await asyncio.to_thread(live_leader, url) is not None
             with pytest.raises(LedgerOwned, match="is in use by"):
                 await Scheduler(url, settings=Settings(serves=False)).start()
         assert await (await waits).result(timeout_s=20) == 8

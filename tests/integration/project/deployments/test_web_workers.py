@@ -13,7 +13,7 @@ import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
 from tests.polling import until
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 
 LIMIT_S = 90
 WHO = """
@@ -45,7 +45,7 @@ def words_in(client, text):
 
 
 def wait_until_released(ledger, pid):
-    until(lambda: live_owner(ledger), lambda owner: owner is None or owner.pid != pid, timeout_s=LIMIT_S)
+    until(lambda: live_leader(ledger), lambda owner: owner is None or owner.pid != pid, timeout_s=LIMIT_S)
 
 
 @pytest.mark.slow
@@ -63,11 +63,11 @@ def test_a_second_worker_serves_through_the_first_and_survives_its_death(tmp_pat
         client, standby = standby_connection(url)
         try:
             assert words_in(client, "one two") == 2
-            owner = live_owner(ledger).pid
+            owner = live_leader(ledger).pid
             assert owner != standby
             os.kill(owner, signal.SIGKILL)
             assert words_in(client, "one two three") == 3
-            assert live_owner(ledger).pid != owner
+            assert live_leader(ledger).pid != owner
         finally:
             client.close()
         # The worker is stopped directly. If uvicorn's health check of the killed one was under way, uvicorn itself

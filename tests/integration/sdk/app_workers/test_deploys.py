@@ -9,7 +9,7 @@ import wsaios
 from tests.integration.sdk.app_workers.helpers import Site
 from tests.polling import until
 from tests.servers.wsaios_copy import TIMEOUT_S
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 
 APPLICATION = """
@@ -88,7 +88,7 @@ def test_an_old_copy_that_takes_over_knows_the_handlers_of_a_new_one(sqlite_site
     # This keeps the new copy from taking over itself.
     new.signal_group(signal.SIGSTOP)
     leader.kill()
-    until(lambda: (owner := live_owner(site.url)) and owner.pid == old.pid)
+    until(lambda: (owner := live_leader(site.url)) and owner.pid == old.pid)
     new.signal_group(signal.SIGCONT)
     task = site.client.submit("remind")
     site.client.pause(task)

@@ -59,7 +59,7 @@ def unowned_warnings(caplog):
 
 @pytest.mark.parametrize("submit", ["task", "batch", "workflow"])
 def test_a_client_warns_once_that_no_worker_runs_on_its_ledger(url, submit, caplog, monkeypatch):
-    monkeypatch.setattr(client_module, "_OWNER_CHECK_S", 0, raising=False)
+    monkeypatch.setattr(client_module, "_LEADER_CHECK_S", 0, raising=False)
     workflow = {"name": "doubling", "steps": [{"id": "double", "handler": "double"}]}
     with wsaios.Client(url) as client:
         for number in range(2):

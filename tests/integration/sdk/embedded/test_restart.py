@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from wsaios import AsyncClient, Scheduler, errors
-from wsaios.ledger.leadership import OwnerLock, current_holder
+from wsaios.ledger.leadership import LeaderLock, current_holder
 from wsaios.ledger.sqlite import SqliteLedger
 
 LIMIT_S = 30
@@ -150,7 +150,7 @@ def test_a_start_that_its_event_loop_cancelled_leaves_the_ledger_free(tmp_path, 
 
 @pytest.mark.slow
 async def test_a_signal_does_not_wait_out_the_grace_period_for_a_blocked_start(tmp_path):
-    lock = OwnerLock("work.db", tmp_path / "work.db.lock")
+    lock = LeaderLock("work.db", tmp_path / "work.db.lock")
     lock.acquire(current_holder("client", "a long write", 0), 0)
     scheduler = Scheduler(str(tmp_path / "work.db"), grace_s=3600)
     running = asyncio.create_task(scheduler.run())

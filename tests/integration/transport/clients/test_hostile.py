@@ -217,7 +217,7 @@ class Served:
         # The scheduler builds its own socket server; this one differs only in its limits.
         parts = self.scheduler._wiring  # noqa: SLF001
         self.service = parts.service
-        self.socket_server = self.scheduler._ownership._server = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
+        self.socket_server = self.scheduler._leadership._server = SocketServer(ledger, parts.service, parts.log, rules)  # noqa: SLF001
 
     async def __aenter__(self) -> None:
         await self.scheduler.start()

@@ -11,7 +11,7 @@ from tests.integration.transport.clients.owners import Owner
 from tests.polling import eventually
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler, Settings
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.kernel.errors import InvalidInput, LedgerOwned, NotPossible
 from wsaios.sdk.admin.health import contradictions
 from wsaios.sdk.handles import Task
@@ -48,7 +48,7 @@ async def test_an_owner_whose_process_is_not_visible_counts_as_alive_while_it_ha
     # As from a container that has the name of this machine and processes of its own.
     await ask(postgres, url, "UPDATE owner SET started = 'elsewhere'")
     assert (await client.overview()).owned
-    assert await asyncio.to_thread(live_owner, url) is not None
+    assert await asyncio.to_thread(live_leader, url) is not None
     held = await client.submit("holds", {"name": "a"})
     owner.await_line("holds a")
     assert await client.cancel(held.id) == "cancelled"

@@ -11,7 +11,7 @@ from wsaios import AsyncClient, Scheduler, Settings
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning, Unacknowledged
 from wsaios.kernel.ports.events import Submit
 from wsaios.scheduler.core.tasks.admission import Admission
-from wsaios.sdk.embedded.leadership import Ownership
+from wsaios.sdk.embedded.leadership import Leadership
 from wsaios.sdk.embedded.standby import Standby
 from wsaios.sdk.handles import Task
 from wsaios.transport.postgres import intake_reader, server
@@ -181,18 +181,18 @@ async def test_a_scheduler_stopped_during_its_start_runs_nothing_and_releases_th
 async def test_waiting_for_a_stuck_start_can_be_abandoned_and_the_stop_still_follows(
     url: str, monkeypatch: pytest.MonkeyPatch, how: str
 ) -> None:
-    async def stuck(self: Ownership) -> None:
+    async def stuck(self: Leadership) -> None:
         came.set()
         await goes_on.wait()
         await take(self)
 
-    async def noted(self: Ownership) -> None:
+    async def noted(self: Leadership) -> None:
         await end(self)
         ended.set()
 
-    came, goes_on, ended, take, end = asyncio.Event(), asyncio.Event(), asyncio.Event(), Ownership.take, Ownership.end
-    monkeypatch.setattr(Ownership, "take", stuck)
-    monkeypatch.setattr(Ownership, "end", noted)
+    came, goes_on, ended, take, end = asyncio.Event(), asyncio.Event(), asyncio.Event(), Leadership.take, Leadership.end
+    monkeypatch.setattr(Leadership, "take", stuck)
+    monkeypatch.setattr(Leadership, "end", noted)
     scheduler = Scheduler(url, grace_s=0)
     entering = asyncio.create_task(scheduler.__aenter__())
     await came.wait()

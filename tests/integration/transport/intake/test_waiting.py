@@ -10,7 +10,7 @@ import pytest
 from tests.integration.transport.clients.owners import Owner
 from tests.servers.postgres import PostgresServer
 from wsaios import AsyncClient, Scheduler
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.kernel.errors import NoOwner
 from wsaios.ledger.postgres.standby import PostgresWatch
 from wsaios.scheduler.runtime.waiters import Waiters
@@ -22,7 +22,7 @@ from wsaios.transport.retry import RetryState
 async def killed(owner: Owner, url: str) -> None:
     """Return when the server has noticed."""
     owner.kill()
-    while await asyncio.to_thread(live_owner, url) is not None:  # noqa: ASYNC110  # seen from outside
+    while await asyncio.to_thread(live_leader, url) is not None:  # noqa: ASYNC110  # seen from outside
         await asyncio.sleep(0.01)
 
 

@@ -9,7 +9,7 @@ import pytest
 from wsaios.engines.local import Handlers
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
-from wsaios.engines.local.leader import LocalOwner
+from wsaios.engines.local.leader import LocalLeader
 from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.errors import NotPossible, NotRunning
 from wsaios.kernel.functions.durable import StepWait
@@ -57,7 +57,7 @@ async def tracker():
 
 @pytest.fixture
 async def owner(dispatcher, tracker):
-    return LocalOwner(dispatcher, None, tracker)
+    return LocalLeader(dispatcher, None, tracker)
 
 
 async def test_an_answer_arrives_without_a_thread_safe_call(owner, dispatcher, monkeypatch):

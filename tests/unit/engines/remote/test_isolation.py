@@ -11,7 +11,7 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.config.sections.lanes import RemoteLane
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.calls import Calls
-from wsaios.engines.remote.engine import Ownership
+from wsaios.engines.remote.engine import Leadership
 from wsaios.engines.remote.messages import Codec, Command
 from wsaios.engines.remote.stalls import OVERRUN_S, stall_notice
 from wsaios.kernel.ports.engine import AttemptRef, SlotReleased, WorkerLost
@@ -50,7 +50,7 @@ def test_a_worker_that_is_killed_while_it_drains_blames_no_call():
 
 async def test_later_calls_do_not_overtake_an_isolated_call_that_waits_for_its_worker():
     async with Lane() as lane:
-        owner = await lane.owner(Ownership("ledger"))
+        owner = await lane.owner(Leadership("ledger"))
         await owner.submit([call(1)])
         await owner.submit([call(2, 2)])
         await owner.submit([call(3)])
@@ -76,7 +76,7 @@ async def test_a_stalled_worker_is_lost_only_once_its_calls_are_far_past_their_t
     async with Lane() as lane:
         lane.wire.connected = False
         config = RemoteLane("celery", heartbeat_s=0.01, missed_heartbeats=10, adopt_s=60)
-        owner = await lane.owner(Ownership("ledger"), config=config)
+        owner = await lane.owner(Leadership("ledger"), config=config)
         work = call(1)
         work.timeout_s = 600
         await owner.submit([work])

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from wsaios.bootstrap.ledgers import live_owner
+from wsaios.bootstrap.ledgers import live_leader
 from wsaios.ledger.leadership import holder_of
 from wsaios.ledger.sqlite import SqliteLedger
 
@@ -33,13 +33,13 @@ def test_a_holder_that_died_is_none(tmp_path: Path) -> None:
 
 def test_a_live_owner_is_found_by_name_and_a_client_is_not(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/work.db"
-    assert (live_owner(url), live_owner("sqlite:///:memory:")) == (None, None)
+    assert (live_leader(url), live_leader("sqlite:///:memory:")) == (None, None)
     ledger = SqliteLedger(tmp_path / "work.db")
     ledger.open(1, "the night shift")
-    assert "the night shift" in str(live_owner(url))
+    assert "the night shift" in str(live_leader(url))
     ledger.close()
     ledger.open_as_client(2, "a short visit")
-    assert live_owner(url) is None
+    assert live_leader(url) is None
     ledger.close()
 
 

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, NoReturn
 
 from wsaios.engines.invoke.durable.connection import Connection, RunningCall
-from wsaios.engines.invoke.leader import Owner
+from wsaios.engines.invoke.leader import Leader
 from wsaios.kernel.functions.durable import StepKind
 from wsaios.kernel.ports.engine import Attempt
 
@@ -25,11 +25,11 @@ class CallStatus:
         active: The kind of each step that is in progress, by stored name.
     """
 
-    def __init__(self, owner: Owner, attempts: Sequence[Attempt], call: RunningCall) -> None:
+    def __init__(self, leader: Leader, attempts: Sequence[Attempt], call: RunningCall) -> None:
         self.task = attempts[0].task
         self.ref = attempts[0].task, attempts[0].fence
         self.call = call
-        self._connect = partial(Connection, owner, attempts, call)
+        self._connect = partial(Connection, leader, attempts, call)
         self.connection = self._first_connection = self.connect()
         self.only_cleans_up = bool(attempts[0].cleans)
         self.cleaning_up = False

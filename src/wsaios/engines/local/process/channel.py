@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.local.process.requests import PipeOwner
+from wsaios.engines.local.process.requests import PipeLeader
 from wsaios.engines.local.process.streams import forward_events
 from wsaios.engines.local.process.tail import Tail
 from wsaios.engines.local.process.wire import JobLogged, JobProgress, framed
@@ -36,7 +36,7 @@ class Channel:
         self._checkpoint_s = 0.0
         self._waiting: dict[Context | Execution, bool] = {}
         self._update_lock = threading.RLock()
-        self.owner = PipeOwner(self.send)
+        self.leader = PipeLeader(self.send)
 
     def send(self, reply: object) -> None:
         """Write one message. If the parent has closed the pipe, drop the message so that exit handlers still run."""
@@ -104,7 +104,7 @@ class CallContext(Context):
     def __init__(
         self, run: Execution, attempts: Sequence[Attempt], channel: Channel, tail: Tail, writer: JsonWriter
     ) -> None:
-        super().__init__(run, attempts, run.handler.name, channel.post, writer, owner=channel.owner)
+        super().__init__(run, attempts, run.handler.name, channel.post, writer, leader=channel.leader)
         self._channel = channel
         self._tail = tail
 

@@ -26,7 +26,7 @@ from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.ending import call_supervised
 from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.engines.invoke.leader import IN_WORKER, OWNER
+from wsaios.engines.invoke.leader import IN_WORKER, LEADER
 from wsaios.engines.invoke.outcomes import call_returned, failed, raised, stopped
 from wsaios.engines.invoke.signatures.annotations import conversion_of
 from wsaios.engines.invoke.unawaited import call_plain
@@ -136,7 +136,7 @@ class Child:
         capture_records()
         watch_imports()
         IN_WORKER.set()
-        OWNER.set(self._channel.owner)
+        LEADER.set(self._channel.leader)
         self._channel.send(WorkerReady())
         while (job := self._next()) is not None:
             if self._do(job):
@@ -342,7 +342,7 @@ class Child:
                     if isinstance(message, CancelJob):
                         self._cancel(message)
                     else:
-                        self._channel.owner.answered(message)
+                        self._channel.leader.answered(message)
             if self._wake in ready:
                 time.sleep(GAP_S)
                 os.read(self._wake, 4096)

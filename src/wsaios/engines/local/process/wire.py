@@ -212,7 +212,7 @@ class CallRequest(msgspec.Struct, array_like=True, tag=20):
 
 
 class WaitInSlot(msgspec.Struct, array_like=True, tag=22):
-    """A call of `Owner.wait_in_slot`. The wait lasts until the `DropRequest` with this `id`."""
+    """A call of `Leader.wait_in_slot`. The wait lasts until the `DropRequest` with this `id`."""
 
     id: int
     rows: list[JobRow]

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.ledger.postgres.driver.options import CONNECT_S, options_of, parse_query
 
 Channel = Literal["in", "out"]
-"""A NOTIFY channel: "in" announces work and requests to the owner, "out" outcomes and responses to clients."""
+"""A NOTIFY channel: "in" announces work and requests to the leader, "out" outcomes and responses to clients."""
 SCHEMES: Final = ("postgresql", "postgres")
 SCHEMA: Final = "wsaios"
 _NAME: Final = re.compile(r"[a-z_][a-z0-9_]{0,62}")

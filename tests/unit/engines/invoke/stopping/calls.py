@@ -11,13 +11,13 @@ from wsaios.engines.invoke.durable.errors import Origin, from_step, origins, rep
 from wsaios.engines.invoke.durable.names import ENCLOSING, Enclosing
 from wsaios.engines.invoke.durable.step_errors import StepErrors
 from wsaios.engines.invoke.durable.stopping.cancellation import Cancellation
-from wsaios.engines.invoke.leader import Owner
+from wsaios.engines.invoke.leader import Leader
 from wsaios.kernel.functions.durable import StepPage, StepRecord
 
 TASK = 1
 
 
-class Call(Owner):
+class Call(Leader):
     """One call of a durable function. `root` is the asyncio task of a coroutine, and None for a regular function."""
 
     def __init__(self, root, *, stored=(), begun=(), is_clean_up_task=False, **settings):
