@@ -18,6 +18,7 @@ from wsaios.tables.formats.rows import Row
 from wsaios.tables.input_file import STANDARD_INPUT, InputFile
 from wsaios.tables.options import TableOptions
 from wsaios.tables.originals import Originals
+from wsaios.tables.source import has_earlier_rules
 
 
 class OriginalInput:
@@ -37,7 +38,9 @@ class OriginalInput:
         reading = meta.get("reading") or {}
         options = msgspec.convert(reading, TableOptions)
         wanted = meta.get("wanted", [] if self.id_column is None else [self.id_column])
-        self._table = InputFile(self._source).table(options, wanted, text_column(wanted, self.id_column))
+        file = InputFile(self._source)
+        file.earlier_rules = has_earlier_rules(meta)
+        self._table = file.table(options, wanted, text_column(wanted, self.id_column))
         if ONLY_FIRST in reading.get("adjusted", ()):
             self._table.set_used_columns([UNNAMED_FIRST])
         self._table.verify(str(meta.get("digest")))

@@ -49,6 +49,7 @@ class Findings:
         notes: a sentence for the user, by topic.
         adjusted: the topics that make the rows differ from a literal reading. They are part of a batch's key, so that
             results are never matched with other rows than their own. Do not rename them.
+        is_changed: whether the rows differ from those that `Table.earlier_rules` gives.
         prompt_warnings: by row number, whether a row's prompt is blank, incomplete, partial or from OCR.
         first_blank: the place of the first row whose prompt is blank, if there is one.
         guessed_encoding: the encoding and a sample of the text in it, if the encoding was guessed.
@@ -62,6 +63,7 @@ class Findings:
     def __init__(self) -> None:
         self.notes: dict[str, str] = {}
         self.adjusted: set[str] = set()
+        self.is_changed = False
         self.prompt_warnings: dict[int, str] = {}
         self.first_blank = ""
         self.guessed_encoding: tuple[str, str] | None = None
@@ -76,10 +78,16 @@ class Findings:
         """Add what was found in a table's layout or in its sheet."""
         self.notes |= other.notes
         self.adjusted |= other.adjusted
+        self.is_changed |= other.is_changed
         self.local_dates = other.local_dates
         self.changed_numbers |= other.changed_numbers
         self.sheet = other.sheet
         self.sheets = other.sheets
+
+    def mark_changed(self, topic: str) -> None:
+        """Record that the rows differ from those that `Table.earlier_rules` gives, so that a batch gets another key."""
+        self.adjusted.add(topic)
+        self.is_changed = True
 
     def add(self, topic: str, note: str, *, adjusts: bool = False) -> None:
         """Record a note, replacing an earlier one on the same topic."""

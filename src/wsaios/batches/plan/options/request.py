@@ -130,6 +130,8 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     # And these two when it reads `labels_file`.
     label_notes: tuple[str, ...] = ()
     labels_with_header: dict[str, str] | None = None
+    # The options that the earlier rules for inputs read differently from files, with the values that they gave.
+    earlier_options: dict[str, Any] = msgspec.field(default_factory=dict)
 
     no_wait: bool = False
     keep_going: bool = False

@@ -12,6 +12,7 @@ from wsaios.batches.rows.reader import RowAttachments
 from wsaios.config.file import Config
 from wsaios.kernel.codec.library_values import to_builtin
 from wsaios.kernel.errors import InputError
+from wsaios.kernel.reports.views import BatchView
 from wsaios.registry.registry import Registrations, Registry
 from wsaios.tables.content import Content
 from wsaios.tables.files.scanned_pages import Recognise
@@ -21,6 +22,8 @@ from wsaios.tables.formats.rows import Row
 from wsaios.tables.options import TableOptions
 from wsaios.tables.source import InputTable, Source
 
+FindBatches = Callable[[str], list[BatchView]]
+"""Returns the accepted batches of a handler, newest first."""
 _UNENCODABLE: Final = (TypeError, ValueError, OverflowError, RecursionError)
 _MAX_EXACT: Final = 2**53
 """From here on, one float stands for several integers."""
@@ -144,6 +147,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
         sample: The ascending numbers of the rows that the request's `sample` takes, in place of random ones.
         blank_elsewhere: In a comparison, the rows to skip because they are blank for another candidate's prompt.
         find_texts: Gives the texts of documents that the ledger has.
+        find_batches: Gives the batches that the ledger has.
         recognise: Reads the scanned pages that it lacks. Without it, as in a dry run, they get placeholders.
         quiet: Whether to leave out the notes that only repeat the options.
         falls_back: Whether a fallback now answers in place of one of the batch's models.
@@ -161,6 +165,7 @@ class Supplied(msgspec.Struct, frozen=True, kw_only=True):
     sample: list[int] | None = None
     blank_elsewhere: frozenset[int] = frozenset()
     find_texts: FindTexts | None = None
+    find_batches: FindBatches | None = None
     recognise: Recognise | None = None
     quiet: bool = False
     falls_back: bool = False

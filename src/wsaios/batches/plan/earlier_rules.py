@@ -1,0 +1,84 @@
+"""Continue an unfinished batch that was submitted before today's rules for reading an input.
+
+A rule that changes the rows gives the same command another key, and one that refuses the input gives it none. The
+command would then abandon its batch, with its cap and its rows at a provider. So the input is planned once more without
+those rules, and that plan is used if it has the key of an unfinished batch. It only finds the batch and writes the
+results: the rows that still run are the stored ones.
+
+A rule takes part by doing nothing if `Table.earlier_rules` is set. Otherwise it raises `InvalidInput`, calls
+`Findings.mark_changed`, or adds to `BatchRequest.earlier_options`.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from wsaios.batches.plan.options.request import BatchRequest
+from wsaios.batches.plan.options.supplied import FindBatches
+from wsaios.inference.serving.identity import changes
+from wsaios.kernel.errors import InvalidInput, WsaiosError
+from wsaios.kernel.reports.views import BatchView
+from wsaios.tables.source import Source, has_earlier_rules
+
+if TYPE_CHECKING:
+    from wsaios.batches.plan.planner import BatchPlan
+
+
+def plan_of_unfinished(
+    request: BatchRequest,
+    file: Source,
+    current: "BatchPlan | None",
+    find_batches: FindBatches | None,
+    make_plan: Callable[[BatchRequest], "BatchPlan"],
+) -> "BatchPlan | None":
+    """Return the plan that continues the command's unfinished batch under the earlier rules, if there is such a batch.
+
+    `current` is the plan under today's rules, or None if they refuse the input.
+    """
+    is_unchanged = current is not None and not current.table.findings.is_changed and not request.earlier_options
+    if is_unchanged or request.fresh or find_batches is None:
+        return None
+    batches = _batches_of_input(request, file, find_batches)
+    if not any(map(_is_left_over, batches)):
+        return None
+    file.earlier_rules = True
+    with suppress(InvalidInput):  # then it is not that batch's command, and today's rules decide
+        earlier = make_plan(replace(request, **request.earlier_options))
+        plans = [earlier] if current is None else [earlier, current]
+        newest = next((batch for batch in batches if any(_is_batch_of(plan, batch) for plan in plans)), None)
+        if newest is not None and _is_left_over(newest) and _continues(earlier, newest):
+            return replace(earlier, continues=newest.id)
+    file.earlier_rules = False
+    return None
+
+
+def _batches_of_input(request: BatchRequest, file: Source, find_batches: FindBatches) -> list[BatchView]:
+    """Return the batches of the same handler on the same bytes, newest first."""
+    # A file in the OpenAI Batch format may name its model itself.
+    handler = request.callee if request.handler or request.model else ""
+    try:
+        batches = find_batches(handler)
+        digest = file.digest() if batches else ""
+    except WsaiosError:  # the run itself reports a ledger or a file that cannot be read
+        return []
+    return [batch for batch in batches if batch.meta.get("digest") == digest]
+
+
+def _is_left_over(batch: BatchView) -> bool:
+    return has_earlier_rules(batch.meta) and not batch.finished
+
+
+def _is_batch_of(plan: "BatchPlan", batch: BatchView) -> bool:
+    has_shared_key = plan.shared_key is not None and batch.meta.get("shared_key") == plan.shared_key
+    return has_shared_key or batch.meta.get("key") == plan.key
+
+
+def _continues(plan: "BatchPlan", batch: BatchView) -> bool:
+    """Return whether a plan continues this batch. With other code or another server, only its own file does."""
+    if not _is_batch_of(plan, batch):
+        return False
+    is_own_file = plan.files is not None and batch.meta.get("out") == str(plan.files.results)
+    is_edited = batch.meta.get("key") == plan.key and changes(batch.meta.get("revisions", {}), plan.revisions)
+    return is_own_file or not is_edited
