@@ -69,6 +69,13 @@ class Expressions(Protocol):
     def list_sources(self, source: str) -> ListSources:
         """Return what a valid expression reads to make the elements of its list."""
 
+    def real_forms(self, source: str) -> tuple[str, str]:
+        """Return two forms of a valid expression in which ``/`` keeps its remainder.
+
+        The first is for a context whose numbers are all doubles. The second converts only the operands of ``/``, so it
+        also serves where integers are needed, as for an index or a remainder.
+        """
+
 
 class RuleExpressions(Expressions, Protocol):
     """An expression language that can tell which parts of a long list a condition needs."""

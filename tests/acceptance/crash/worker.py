@@ -110,7 +110,7 @@ async def pursue(scheduler: Scheduler, journal: Lines, life: int) -> None:
     """Add a goal, wait until it and those of earlier lives are reached, and journal their cycles."""
     strategies = [{"actions": ["pursue", "pursue"], "params": {"value": {"low": 1, "high": 4}}}]
     options = {"metric": "result.value", "target": 8, "cadence_s": 0.001, "sampler": "bandit", "cumulative": False}
-    added = scheduler.goals.add(f"life {life}", strategies=strategies, **options)
+    added = scheduler.goals.add(f"life {life}", strategies=strategies, confirm=0, **options)
     await scheduler.flush()
     journal.append({"what": "goal", "id": added})
     while any(goal["state"] == "active" for goal in scheduler.goals.all()):  # noqa: ASYNC110  # there is no signal

@@ -135,7 +135,7 @@ def _notes_on_best(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
         yield f"The goal's time_weight is {weight:g}; with time_weight=0, time would not count."
     if tried.measured_once:
         yield "The best setting was measured only once, so its score may be luck."
-        if goal["target"] is not None and not any(map(goal["options"].get, ("confirm", "cumulative"))):
+        if goal["target"] is not None and goal["options"].keys().isdisjoint({"confirm", "cumulative"}):
             yield "With confirm=N, the goal is reached only if N further trials meet the target on average."
     if "confirmed" in goal:
         yield f"Further trials have confirmed the best setting, with a mean score of {_number(goal['confirmed'])}."

@@ -6,11 +6,16 @@ from typing import Final
 
 from wsaios.definitions.workflow.definition import Step
 from wsaios.definitions.workflow.finding import Finding, Findings, Path
+from wsaios.definitions.workflow.shell_scripts import script_positions
 from wsaios.kernel.tasks.task import COMMAND_HANDLER, WORKFLOW_HANDLER
 
 LOCAL_ONLY: Final = "a command cannot be submitted over the network; publish the workflow locally, and start it by name"
 _RELATIVE_PATH: Final = re.compile(r"(?!([A-Za-z]:)?[/\\]).*[/\\]", re.DOTALL)
 """A path with a folder that starts at neither the root nor a drive."""
+_EXPRESSION_IN_SCRIPT: Final = (
+    'the shell would run the value of ${ } as a command; pass it after the script and read it as "$1", as in '
+    '[sh, -c, \'echo "$1"\', sh, "${item}"]; for a variable of the shell, write $${NAME}'
+)
 _FIELDS: Final = {COMMAND_HANDLER: "command", WORKFLOW_HANDLER: "workflow"}
 
 
@@ -39,6 +44,9 @@ def _check_program(step: Step, report: Callable[..., None], *, imports: bool) ->
         report(f"with imports: false there are no commands: {LOCAL_ONLY}", "command")
     if not program or "${" in program:
         report("the program must be a literal name or path; only its arguments can contain ${ }", "command", 0)
+    for position in script_positions(step.command):
+        if "${" in step.command[position].replace("$${", ""):
+            report(_EXPRESSION_IN_SCRIPT, "command", position)
     if any(name.upper() == "PATH" and "${" in value for name, value in step.env.items()):
         report("PATH selects the program, so it cannot contain ${ }", "env", "PATH")
     if "${" in step.cwd and _RELATIVE_PATH.match(program):

@@ -6,6 +6,7 @@ from wsaios.kernel.codec.json_value import JsonValue
 from wsaios.kernel.errors import ExpressionFailed
 from wsaios.kernel.expression import ListSources
 from wsaios.scheduler.expressions.list_sources import list_sources
+from wsaios.scheduler.expressions.real_numbers import real_forms
 from wsaios.scheduler.expressions.scan import scan
 
 
@@ -33,3 +34,7 @@ class Outlines:
     def list_sources(self, source: str) -> ListSources:
         """Return what a valid expression reads to make the elements of its list."""
         return list_sources(source)
+
+    def real_forms(self, source: str) -> tuple[str, str]:
+        """Return the two forms of a valid expression in which ``/`` keeps its remainder."""
+        return real_forms(source)

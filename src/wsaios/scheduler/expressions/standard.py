@@ -47,7 +47,7 @@ def standardized(source: str) -> tuple[str, Functions]:
     """
     tokens = tokens_of(source)
     texts = [text for _, text, _ in tokens]
-    partner = _partners(tokens)
+    partner = partners(tokens)
     prefixes = [""] * len(texts)
     rewritten = list(texts)
     needed: Functions = {}
@@ -57,7 +57,7 @@ def standardized(source: str) -> tuple[str, Functions]:
         is_method = index > 0 and texts[index - 1] == "."
         end = partner[index + 1]
         if name == "size" and is_method and end == index + 2:
-            prefixes[_start_of_receiver(tokens, partner, index - 1)] += "["
+            prefixes[start_of_receiver(tokens, partner, index - 1)] += "["
             rewritten[index - 1 : end + 1] = _SIZE_SUFFIX, "", "", ""
         elif name == "size" and not is_method and _has_one_argument(texts, partner, index + 1):
             rewritten[index] = "["
@@ -77,7 +77,7 @@ def standardized(source: str) -> tuple[str, Functions]:
     return " ".join(prefix + text for prefix, text in zip(prefixes, rewritten, strict=True)), needed
 
 
-def _partners(tokens: list[Token]) -> dict[int, int]:
+def partners(tokens: list[Token]) -> dict[int, int]:
     """Map the index of each bracket to that of its counterpart."""
     partner = {}
     opened = []
@@ -97,7 +97,7 @@ def _has_one_argument(texts: list[str], partner: dict[int, int], bracket: int) -
     return bracket + 1 < index == partner[bracket]
 
 
-def _start_of_receiver(tokens: list[Token], partner: dict[int, int], index: int) -> int:
+def start_of_receiver(tokens: list[Token], partner: dict[int, int], index: int) -> int:
     """Return the index of the first token of the value whose method follows the dot at `index`."""
     while index:
         kind, text, _ = tokens[index - 1]

@@ -1,11 +1,13 @@
 """A goal confirms a setting with further trials, and says how sure it is of its best one."""
 
+import msgspec
 import pytest
 
 from tests.integration.scheduler.goals.goal_command import command
 from tests.integration.scheduler.goals.goal_helpers import FAST, in_state
 from tests.polling import eventually
 from wsaios import Scheduler, errors
+from wsaios.scheduler.components.goals.queue import GoalQueue
 
 SCORE = {"metric": "result", "target": 0.7, "cumulative": False, "time_weight": 0, **FAST}
 
@@ -31,6 +33,28 @@ async def test_a_lucky_setting_is_refuted_and_the_confirmed_one_is_the_best(sche
     reached = await in_state(scheduler, goal, "reached")
     assert (reached["cycles"], reached["best"]["actions"], reached["value"]) == (6, ["steady"], 0.75)
     assert "with a mean score of 0.75" in await command(ledger, "show", goal)
+
+
+@pytest.mark.parametrize("options, cycles", [({}, 12), ({"confirm": 0}, 1), ({"cumulative": None}, 1)])
+async def test_a_score_is_confirmed_by_five_trials_by_default(scheduler, options, cycles):
+    strategies = scripted(scheduler, ask=[0.9, *[0.6] * 5, *[0.8] * 6])
+    goal = scheduler.goals.add("Score", strategies=strategies, **SCORE | options)
+    assert (await in_state(scheduler, goal, "reached"))["cycles"] == cycles
+
+
+def test_the_default_follows_the_other_options_but_a_stored_goal_keeps_its_own():
+    queue = GoalQueue()
+    goal = queue.add("Score", **SCORE)
+    stored = msgspec.to_builtins(queue.find(goal))
+    for changes, trials in [({"sampler": "thompson"}, 0), ({"sampler": None}, 5), ({"target": None}, 0)]:
+        queue.update(goal, **changes)
+        assert queue.find(goal).confirm == trials
+
+    del stored["default_confirm"]
+    restarted = GoalQueue()
+    restarted.load([(goal, stored)])
+    restarted.add("Score", **SCORE)
+    assert restarted.find(goal).confirm == 0
 
 
 @pytest.mark.parametrize(
@@ -83,7 +107,7 @@ async def test_confirm_is_refused_where_it_cannot_take_effect(scheduler, options
 async def test_show_names_a_single_measurement_and_a_later_rule(scheduler, ledger, monkeypatch, effect, reason):
     monkeypatch.setattr("wsaios.scheduler.core.goal_loop._EXCLUSION_CHECK_INTERVAL_US", 1000)
     strategies = [{"actions": ["add"], "params": {"amount": 2}}]
-    goal = scheduler.goals.add("Score", strategies=strategies, **SCORE | {"metric": "result.amount"})
+    goal = scheduler.goals.add("Score", strategies=strategies, confirm=0, **SCORE | {"metric": "result.amount"})
     await in_state(scheduler, goal, "reached")
     scheduler.rules.add("night", when="state.total > 1", then=effect)
     await eventually(lambda: "best_excluded" in scheduler.goals.get(goal))

@@ -2,33 +2,8 @@
 
 import pytest
 
-from tests.integration.scheduler.goals.goal_helpers import FAST, after_cycles, in_state
+from tests.integration.scheduler.goals.goal_helpers import FAST, in_state
 from wsaios import AsyncClient, Context
-
-
-@pytest.mark.parametrize(
-    "metric, score, warnings",
-    [
-        ("result.right / result.total", 0, 1),
-        ("double(result.right / 2)", 1, 1),
-        ("state.right / state.total", 0, 1),
-        ("result.marks.filter(mark, mark > 0).size() / size(result.marks)", 0, 1),
-        ("size(result.marks.filter(mark, mark > 0)) / result.marks.size()", 0, 1),
-        ("100 * result.right / result.total", 75, 0),
-        ("double(result.right) / double(result.total)", 0.75, 0),
-        ("int(result.right / 2)", 1, 0),
-    ],
-)
-async def test_a_division_that_drops_a_remainder_warns_once(scheduler, capsys, metric, score, warnings):
-    @scheduler.handler()
-    async def grade():
-        return {"right": 3, "total": 4, "marks": [1, 0]}
-
-    scheduler.state.set("right", 3)
-    scheduler.state.set("total", 4)
-    goal = scheduler.goals.add("Grade", metric=metric, strategies=[{"actions": ["grade"]}], **FAST)
-    assert {cycle.value for cycle in await after_cycles(scheduler, goal, 3)} == {score}
-    assert capsys.readouterr().err.count("divides whole numbers") == warnings
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from tests.integration.scheduler.workflows.results import (
 )
 from tests.polling import eventually
 from tests.servers.process_groups import HANGING, gone, pids_in
-from wsaios import Workflow
+from wsaios import ModelOutput, Workflow
 from wsaios.kernel.errors import InvalidDefinition, RunFailed, TaskFailed
 
 SHOW = "import json, os, sys; print(json.dumps([sys.argv[1:], os.environ['WHO'], os.getcwd(), sys.stdin.read()]))"
@@ -225,6 +225,25 @@ async def test_a_step_that_is_skipped_because_of_a_cut_output_warns(scheduler, c
     definition = after_export(30_000, command=["echo", STDOUT], when=f"steps['ex-port'].result.{read}")
     assert await result_of(scheduler, definition) is None
     assert capsys.readouterr().err.count(CUT) == warnings
+
+
+async def test_a_model_gets_the_end_of_an_output_only_if_the_definition_reads_truncated(scheduler):
+    prompts = []
+
+    class Model:
+        async def generate(self, inputs):
+            prompts.extend(given.text for given in inputs)
+            return [ModelOutput("read") for _ in inputs]
+
+    scheduler.add_model("reader", Model())
+    definition = after_export(30_000, model="reader", args={"prompt": f"Read {STDOUT}"})
+    with pytest.raises(RunFailed, match="only the last 64 KiB of the output of step 'ex-port'"):
+        await result_of(scheduler, definition)
+    assert prompts == []
+    assert await result_of(scheduler, definition | {"output": "${steps['ex-port'].result.truncated}"}) is True
+    assert prompts == ["Read " + numbers(30_000)[-65_536:]]
+    only_condition = after_export(30_000, model="reader", args={"prompt": "Hi"}, when=f"{STDOUT[2:-1]} != ''")
+    assert await result_of(scheduler, only_condition) == "read"
 
 
 async def log_of(scheduler, run):

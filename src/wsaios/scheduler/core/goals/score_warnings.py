@@ -1,7 +1,6 @@
 """Warnings about scores that a goal cannot learn from. Each is logged once for a metric."""
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from wsaios.kernel.goals.cycle import CYCLES_KEPT
 from wsaios.kernel.goals.space import name_of
@@ -9,18 +8,6 @@ from wsaios.scheduler.core.goals.tracked import TrackedGoal
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _MIN_EQUAL_SCORES: Final = 20
-
-
-def warn_of_rounding(table: TaskTable, tracked: TrackedGoal, variables: Mapping[str, Any], value: float | None) -> None:
-    """Warn if a division of whole numbers has changed the metric. The score stays, because that may be intended."""
-    unrounded = None if value is None else tracked.metric.unrounded(variables, value)
-    if unrounded is not None and tracked.is_first_warning("rounded"):
-        table.warn(
-            "a goal's metric divides whole numbers, which drops the remainder",
-            goal=tracked.goal.desc,
-            metric=tracked.goal.options.metric,
-            reason=f"it gave {value:g}; write double(a) / double(b) to get {unrounded:g}, or int(a / b) to keep that",
-        )
 
 
 def warn_of_equal_scores(table: TaskTable, tracked: TrackedGoal) -> None:
