@@ -22,7 +22,6 @@ from wsaios.server.access.gate import Access
 from wsaios.server.models import context_window, model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.activity import Activity
-from wsaios.server.rest.input_ids import InputIds
 from wsaios.server.rest.online_calls import OnlineCalls
 from wsaios.server.upload_plans import UploadPlan, preview_file
 
@@ -76,7 +75,6 @@ class Server:
             wrong_rows=wrong_rows,
             activity=Activity(responder),
             open_export=partial(BatchExport.open, specs=registry.specs),
-            input_ids=InputIds(responder),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,
             endpoint_calls=registry.models.endpoint_calls,

@@ -27,8 +27,6 @@ It is empty, or has the fence of the task's last cancellation for which a clean-
 """
 KEPT: Final = "durable.kept"
 """The record collection of the tasks, batches and runs that are kept as long as a parent. The pruning SQL reads it."""
-LATE: Final = "durable.late"
-"""The record collection of `LateUsage`, by task. Only releases up to 0.4.0 wrote it."""
 DISCARD: Final = "\x1f"
 """Follows a name in `Durable.retry` if that step, and those inside it, must run again although they succeeded."""
 MAX_SIGNALS: Final = 1000
@@ -337,12 +335,6 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
             self.cleans = msgspec.structs.replace(self.cleans, missed=stop.missed)
 
 
-class LateUsage(msgspec.Struct, frozen=True, array_like=True):
-    """Usage that reached a task after it had ended, as releases up to 0.4.0 stored it, with more fields after it."""
-
-    spend: Spend
-
-
 class ParentStep(msgspec.Struct, frozen=True):
     """The ``call_many`` that a batch belongs to: its task and its `step_key`."""
 
@@ -454,5 +446,4 @@ def end_of(prefix: str) -> str:
 
 
 encode_step: Final = msgspec.msgpack.Encoder().encode
-decode_late: Final = msgspec.msgpack.Decoder(LateUsage).decode
 decode_step: Final = msgspec.msgpack.Decoder(StepRecord).decode

@@ -1,16 +1,11 @@
 """A task with an order key never passes one that was acknowledged earlier, however the intake is read."""
 
 import asyncio
-from contextlib import closing
 
 import pytest
 
-from tests.integration.ledger.postgres.older import stop_migrations_at
 from wsaios import AsyncClient, Scheduler, submit_in
-from wsaios.kernel.errors import LedgerUnavailable
-from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.address import address_of
-from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.inbox import Inbox
 from wsaios.transport.postgres.intake_reader import IntakeReader
@@ -95,21 +90,3 @@ async def test_submit_in_takes_its_position_when_it_commits(url, scheduler, log,
             await (await scheduler.submit("note", {"name": 1}, order_key="chat")).result()
         await (await scheduler.submit("note", {"name": 4}, order_key="chat")).result()
     assert log == [1, 2, 3, 4]
-
-
-async def test_no_order_key_is_sent_to_an_older_leader(url, connection, monkeypatch):
-    stop_migrations_at(16, monkeypatch)
-    with closing(PostgresLedger(url, lease_s=60)) as older:
-        older.open(1, "release 0.8.0")
-        monkeypatch.undo()
-        async with AsyncClient(url) as client:
-            await client.submit("note")
-            with pytest.raises(LedgerUnavailable, match="stop any older scheduler"):
-                await client.submit("note", order_key="chat")
-        async with connection.transaction():
-            await submit_in(connection, "note", schema=address_of(url).schema)
-            with pytest.raises(LedgerUnavailable, match="stop any older scheduler"):
-                await submit_in(connection, "note", schema=address_of(url).schema, order_key="chat")
-        link = SharedConnection(url)
-        assert [tuple(row) for row in await link.rows("intake_total")] == [(2,)]
-        await link.close()

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from wsaios.kernel.costs.usage import BILLION, Cap, Spend
+from wsaios.kernel.costs.usage import BILLION, Spend
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import Budget
 from wsaios.scheduler.core.goals.budgets import GoalBudgets
@@ -21,12 +21,6 @@ def plan():
 def budgets(plan):
     goal = SimpleNamespace(options=SimpleNamespace(budget=Budget(tokens=100, cost=5)))
     return GoalBudgets(None, SimpleNamespace(find={"goal": goal}.get), SimpleNamespace(by_goal={"goal": plan}))
-
-
-def test_an_earlier_releases_cycle_is_charged_once_however_often_it_is_recovered(budgets):
-    budgets.recover()
-    budgets.recover()
-    assert budgets.budget_of("goal") == (Cap(100, 5 * BILLION), Spend(tokens=10, nanocost=BILLION))
 
 
 def test_late_usage_of_a_finished_cycle_is_not_charged_to_the_next(budgets, plan):

@@ -1,18 +1,18 @@
-"""Gives accounts to the durable functions that release 0.4.0 or earlier left unfinished.
+"""Gives accounts to the durable functions of release 0.4.0 or earlier, as the last part of a migration.
 
 Those releases kept a cap in the task's own record, and added a child's usage to its parent's record when the child
 ended. What they added stays there. The rest is charged to the accounts, once.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.costs.accounts import NO_LINEAGE, Lineage, put_lineage
+from wsaios.kernel.costs.accounts import NO_LINEAGE, Lineage, Terms, put_lineage, storing_own, storing_terms
 from wsaios.kernel.costs.usage import BILLION, BY_BATCH, NOTHING, Spend, Subtotal
-from wsaios.kernel.functions.durable import LATE, STEPS, decode_late, decode_step, parent_of, prefix_of
+from wsaios.kernel.functions.durable import STEPS, decode_step, parent_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import ById, QueryResult, RecordsByKey
 from wsaios.kernel.storage.record import RecordChange
@@ -22,7 +22,30 @@ from wsaios.scheduler.core.goals.plans import actions_in
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _FACT: Final = ("accounts", "upgrade")
-"""The fact in which the schema's migration has listed the ids of those functions and of their children."""
+"""The fact in which the schema's migration has listed the ids of the unfinished functions and of their children."""
+_LEFTOVERS: Final = ("accounts", "leftovers")
+_LATE: Final = "durable.late"
+"""The record collection of `_LateUsage`, by task."""
+
+
+class _LateUsage(msgspec.Struct, array_like=True):
+    """Usage that reached a task after it had ended. More fields are stored after it."""
+
+    spend: Spend
+
+
+class _UsageNotice(msgspec.Struct):
+    """Usage that had yet to be added to the task with this number."""
+
+    number: int
+    spend: Spend
+
+
+class _Leftovers(msgspec.Struct):
+    """The fact in which the migration has listed the tasks that hold their own caps, and the notices with usage."""
+
+    capped: list[int]
+    notices: list[_UsageNotice]
 
 
 class Upgrade:
@@ -32,12 +55,18 @@ class Upgrade:
         self._table = table
         self._book = book
 
-    def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
-        """Query the listed tasks, if there are any, and the totals of their child batches."""
+    def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
+        """Query what the migrations have listed, if anything. The answers come in the order of the queries."""
+        for *key, value in facts:
+            if tuple(key) == _FACT:
+                self._query_unfinished(value, actions_in(facts))
+        for *key, value in facts:
+            if tuple(key) == _LEFTOVERS:
+                self._query_leftovers(msgspec.convert(value, _Leftovers))
+
+    def _query_unfinished(self, task_ids: list[int], actions: dict[int, Lineage]) -> None:
+        """Query the unfinished functions and their children, and the totals of their child batches."""
         table = self._table
-        task_ids = next((value for *key, value in facts if tuple(key) == _FACT), None)
-        if task_ids is None:
-            return
         # Each child batch, with two answers: its subtotals of usage, and the step of its parent.
         batches: list[tuple[Batch, list[QueryResult]]] = []
         for batch in table.batches.values():
@@ -46,7 +75,7 @@ class Upgrade:
                 batches.append((batch, answers))
                 table.ask(records_of(BY_BATCH, Subtotal.prefix(batch.id)), answers.append)
                 table.ask(RecordsByKey(STEPS, (parent.step,), 0), answers.append)
-        table.ask(ById(tuple(sorted(task_ids))), partial(self._convert, actions_in(facts), batches))
+        table.ask(ById(tuple(sorted(task_ids))), partial(self._convert, actions, batches))
 
     def _convert(
         self, actions: dict[int, Lineage], batches: list[tuple[Batch, list[QueryResult]]], listed: QueryResult
@@ -77,8 +106,6 @@ class Upgrade:
         if isinstance(task, Task):
             task.body.lineage = lineage if lineage.above else None
             self._table.touch(task)
-            if durable.budget is not None:
-                self.adopt_budget(task)
 
     def _convert_batch(self, batch: Batch, subtotals: QueryResult, steps: QueryResult) -> None:
         """Do the same for a child batch."""
@@ -99,23 +126,30 @@ class Upgrade:
         self._table.lineages.note_child(lineage)
         return lineage
 
-    def adopt_budget(self, task: Task) -> None:
-        """Move a task's cap into its account. A task that had ended is only converted here, after its replay."""
-        durable = task.body.durable
-        assert durable is not None  # checked by the callers
-        assert durable.budget is not None
-        self._table.lineages.open_account(task, durable.budget.most / BILLION)
-        durable.budget = None
-        # This adds nothing, but stores the task's usage so far for its new account.
-        self._book.charge_own(task, NOTHING)
-        self._table.touch(task)
-        self._table.ask(records_of(LATE, prefix_of(task.id)), partial(self._move_late_usage, encode(task.id)))
+    def _query_leftovers(self, leftovers: _Leftovers) -> None:
+        late: list[QueryResult] = []
+        self._table.ask(records_of(_LATE, ""), late.append)
+        task_ids = {*leftovers.capped, *(notice.number for notice in leftovers.notices)}
+        self._table.ask(ById(tuple(sorted(task_ids))), partial(self._move_leftovers, leftovers, late))
 
-    def _move_late_usage(self, name: str, answer: QueryResult) -> None:
-        """Charge an account with the usage that was stored apart, because it was reported after its attempt."""
-        for record in answer.records:
-            self._table.commit.records.append(RecordChange(LATE, record.key, None))
-            self._charge([name], decode_late(record.value).spend)
+    def _move_leftovers(self, leftovers: _Leftovers, late: list[QueryResult], listed: QueryResult) -> None:
+        """Store the caps in accounts, and charge those with the usage that was stored apart."""
+        table = self._table
+        table.commit.facts.append((*_LEFTOVERS, None))
+        tasks: list[Task | Outcome] = [*table.adopt(listed.tasks), *listed.outcomes]
+        for task in tasks:
+            if task.body.durable is not None and (budget := task.body.durable.budget) is not None:
+                # A finished task's record cannot change, so each keeps its `budget`, which marks it as capped.
+                name = encode(task.id)
+                terms = storing_terms(name, Terms(budget.most / BILLION))
+                table.commit.records += [terms, storing_own(name, task.body.spend or NOTHING)]
+                self._book.forget(name)
+        for notice in leftovers.notices:
+            self._charge(self._lineage_below(notice.number).charged or [encode(notice.number)], notice.spend)
+        for record in late[0].records:
+            table.commit.records.append(RecordChange(_LATE, record.key, None))
+            usage = msgspec.msgpack.decode(record.value, type=_LateUsage)
+            self._charge([encode(int(record.key.partition("/")[0]))], usage.spend)
 
     def _charge(self, names: Iterable[str], spend: Spend) -> None:
         if spend != NOTHING:

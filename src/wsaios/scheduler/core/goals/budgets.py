@@ -27,13 +27,6 @@ class GoalBudgets:
         self.progress: dict[str, Progress] = {}
         self.unwritten: dict[str, None] = {}
 
-    def recover(self) -> None:
-        """Charge the goals with what an earlier release counted only for their unfinished cycles."""
-        for plan in self._plans.by_goal.values():
-            if not plan.accounted:
-                plan.accounted = True
-                self.charge(plan.goal, Spend(tokens=plan.cycle.tokens, nanocost=round(plan.cycle.cost * BILLION)))
-
     def budget_of(self, name: str) -> tuple[Cap | None, Spend]:
         """Return a goal's cap and usage."""
         goal = self._goals.find(name)

@@ -45,7 +45,6 @@ class GoalPlan(msgspec.Struct):
         own: Whether the goal has its own strategies. If so, arguments are not remembered from one cycle to the next.
         ended_us: When its work ended, or 0. After that it may still wait for the metric.
         inputs: The variables `result` and `results`, if the metric reads them.
-        accounted: The goal's progress includes the cycle's tokens and cost. Releases up to 0.4.0 added them at its end.
     """
 
     goal: str
@@ -61,7 +60,6 @@ class GoalPlan(msgspec.Struct):
     own: bool = False
     ended_us: int = 0
     inputs: dict[str, Any] = {}
-    accounted: bool = False
 
     @property
     def account(self) -> str:
@@ -153,7 +151,6 @@ class Plans:
     def start(self, plan: GoalPlan) -> None:
         """Submit the first action or the workflow of a new plan."""
         self.by_goal[plan.goal] = plan
-        plan.accounted = True
         if plan.cycle.workflow:
             self._start_run(plan)
         else:

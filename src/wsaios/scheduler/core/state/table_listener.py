@@ -43,6 +43,3 @@ class TableListener(Protocol):
 
     def outage_in_cycle(self, account: str) -> None:
         """Note that a call which a goal's cycle has started has met an outage. `account` is that of the cycle."""
-
-    def adopt_budget(self, task: Task) -> None:
-        """Move a `max_cost` that release 0.4.0 or earlier stored in a task to an account, as the task starts work."""

@@ -26,17 +26,12 @@ from wsaios.kernel.tasks.task import MODEL, Batch, BatchState, Body, Failure, Fl
 from wsaios.kernel.value_type import ValueType
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
-from wsaios.scheduler.service.storage.records import RecordService
 from wsaios.scheduler.service.waiting.wait import WaitService
 
-INPUT_IDS: Final = "input_ids"
-"""The records in which release 0.2.0 stored an upload's ids, `IDS_PER_RECORD` under each key ``BATCH/ROWS_BEFORE``."""
-IDS_PER_RECORD: Final = 1000
 _SUCCEEDED: Final = State.SUCCEEDED.word
 _PAGE_BYTES: Final = 8 << 20
 _ARGUMENT_BYTES: Final = 4 << 20
 _ARGUMENTS_PER_QUERY: Final = 100
-_decode_ids: Final = msgspec.json.Decoder(list[str | int | None]).decode
 
 
 async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
@@ -101,20 +96,6 @@ def _has_cut_prompt(batch: Batch, body: Body) -> bool:
     discarded_handler = None if is_kept(body.cascade) else definition_of(batch.meta).cheap_handler
     prompts = (body.spend or NOTHING).longest_prompts
     return any(was_cut(batch.meta, prompt) for prompt in prompts if prompt.handler != discarded_handler)
-
-
-async def with_input_ids(records: RecordService, batch: Batch, page: list[RowResult]) -> list[RowResult]:
-    """Return the rows of a page with their ids, if release 0.2.0 has stored any for their batch."""
-    if not page or "id_column" not in batch.meta:
-        return page
-    after = page[0].row - 1
-    skipped = after % IDS_PER_RECORD
-    keys = [f"{batch.id}/{start}" for start in range(after - skipped, after + len(page), IDS_PER_RECORD)]
-    stored = {record.key: _decode_ids(record.value) for record in await records.get(INPUT_IDS, keys)}
-    ids = [input_id for key in keys for input_id in stored.get(key, [None] * IDS_PER_RECORD)]
-    return [
-        replace(row, input_id=input_id) for row, input_id in zip(page, ids[skipped : skipped + len(page)], strict=True)
-    ]
 
 
 async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult], *, columns: bool) -> list[RowResult]:

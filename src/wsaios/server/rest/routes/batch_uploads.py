@@ -162,8 +162,6 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         call.guard.expect_upload(rows.count, 0)
         ids = await in_thread(call, rows.ids) if rows.id_column else []
         digest = partial(_digest, form.handler, rows, ids, identity_of(given.given()) + "\0".join(form.expect))
-        if ids:
-            await call.gateway.input_ids.delete_pruned()
         blobs = rows.blobs()
         while (blob := await in_thread(call, next, blobs, None)) is not None:
             await upload_blob(call.guard.ask, given.tenant or "", blob)

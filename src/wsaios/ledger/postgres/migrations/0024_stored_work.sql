@@ -1,0 +1,74 @@
+-- No table changes. The number keeps release 0.15.0 from misreading stored work, such as undo steps and the new fields of
+-- steps and triggers. The statements convert what only releases up to 0.4.0 wrote. They replace each escaped NUL before they
+-- read a document, because the JSON operators refuse one that has it anywhere.
+
+-- Release 0.2.0 stored the ids of an upload in records, 1,000 under each key BATCH/ROWS_BEFORE. Each row becomes a stored row
+-- with its id as a column (definitions/rendering.py). Task ids count up in their last 12 bits, and then in their time.
+WITH RECURSIVE upload AS (
+    UPDATE batch SET meta = (
+        SELECT stored || jsonb_build_object(
+            'definition', coalesce(stored -> 'definition', '{}') || jsonb_build_object('id_column', stored -> 'id_column')
+        ) FROM CAST(replace(meta::text, E'\\u0000', E'\\u0020') AS jsonb) AS stored
+    )::json
+    WHERE id = ANY (ARRAY(SELECT convert_from(key, 'UTF8')::bigint FROM record WHERE collection = 'input_ids.rows'))
+    RETURNING id, ranges, (meta -> 'id_column')::text AS id_column
+), upload_row (batch, id_column, place, task, remaining) AS (
+    SELECT upload.id, id_column,
+        sum((part ->> 1)::integer) OVER (PARTITION BY upload.id ORDER BY number) - (part ->> 1)::bigint,
+        (part ->> 0)::bigint, (part ->> 1)::bigint
+    FROM upload, json_array_elements(upload.ranges) WITH ORDINALITY AS parts (part, number)
+    UNION ALL
+    SELECT batch, id_column, place + 1, task + CASE WHEN task & 4095 = 4095 THEN (1 << 22) - 4095 ELSE 1 END, remaining - 1
+    FROM upload_row WHERE remaining > 1
+), page AS MATERIALIZED (
+    SELECT string_to_array(convert_from(key, 'UTF8'), '/')::bigint[] AS start, convert_from(value, 'UTF8')::json AS cells
+    FROM record WHERE collection = 'input_ids'
+), input_id AS (
+    SELECT start[1] AS batch, start[2] + number - 1 AS place, cell::text
+    FROM page, json_array_elements(cells) WITH ORDINALITY AS items (cell, number)
+), id_field AS MATERIALIZED (
+    -- The ledger's sessions prefer nested loops, which would be quadratic here. A full join cannot be one.
+    SELECT task, convert_to(id_column || ':' || coalesce(cell, 'null'), 'UTF8') AS field
+    FROM upload_row FULL JOIN input_id USING (batch, place)
+)
+UPDATE payload SET codec = 2, data = CASE
+    -- A row in a later stage has only the previous result, in a list.
+    WHEN substr(data, 1, 1) = '[' THEN '{' || field || ',"$arguments":[{},{}]}' || '\x1e'::bytea || substr(data, 2, length(data) - 2)
+    ELSE substr(data, 1, length(data) - 1) || CASE WHEN length(data) > 2 THEN ','::bytea ELSE '' END
+        || field || ',"$arguments":[{},' || data || ']}'
+END
+FROM id_field WHERE payload.id = id_field.task AND payload.codec = 0;
+
+DELETE FROM record WHERE collection IN ('input_ids', 'input_ids.rows');
+
+-- A goal's progress got the tokens and the cost of a cycle only when that had ended.
+WITH goal_fact AS MATERIALIZED (
+    SELECT component, key, version, replace(value::text, E'\\u0000', E'\\u0020')::jsonb AS value
+    FROM fact WHERE component IN ('plan', 'progress') AND value IS NOT NULL
+)
+INSERT INTO fact (component, key, value, version, changed_us)
+SELECT 'progress', plan.key, (coalesce(progress.value, '{}') || jsonb_build_object(
+    'tokens', coalesce((progress.value ->> 'tokens')::bigint, 0) + coalesce((plan.value #>> '{cycle,tokens}')::bigint, 0),
+    'cost', round(coalesce((progress.value ->> 'cost')::numeric, 0) + coalesce((plan.value #>> '{cycle,cost}')::numeric, 0), 9)
+))::json, coalesce(progress.version, 0) + 1, (SELECT clock_us FROM owner)
+FROM goal_fact AS plan LEFT JOIN goal_fact AS progress ON progress.component = 'progress' AND progress.key = plan.key
+WHERE plan.component = 'plan' AND plan.value -> 'accounted' IS DISTINCT FROM 'true'
+ON CONFLICT (component, digest) DO UPDATE SET value = excluded.value, version = excluded.version, changed_us = excluded.changed_us;
+
+-- The caps in tasks' own records and the usage in notices, which the next leader moves to accounts together with the late
+-- usage (scheduler/core/accounts/upgrade.py). A task that has succeeded needs no cap, since it cannot be replayed.
+WITH capped AS (
+    SELECT id FROM (SELECT id, body FROM live UNION ALL SELECT id, body FROM outcome WHERE state <> 6) AS task
+    WHERE json_typeof(replace(body::text, E'\\u0000', E'\\u0020')::json #> '{26,7}') = 'array'
+), notice AS (
+    SELECT value FROM fact
+    WHERE component = 'durable' AND replace(value::text, E'\\u0000', E'\\u0020')::json ->> 'spend' IS NOT NULL
+)
+INSERT INTO fact (component, key, value, version, changed_us)
+SELECT 'accounts', 'leftovers', json_build_object(
+    'capped', ARRAY(SELECT id FROM capped), 'notices', ARRAY(SELECT value FROM notice)
+), 1, (SELECT clock_us FROM owner)
+WHERE EXISTS (SELECT FROM capped) OR EXISTS (SELECT FROM notice) OR EXISTS (SELECT FROM record WHERE collection = 'durable.late');
+
+DELETE FROM fact
+WHERE component = 'durable' AND replace(value::text, E'\\u0000', E'\\u0020')::json ->> 'kind' IN ('usage', 'budget');

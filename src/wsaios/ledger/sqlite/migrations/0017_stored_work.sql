@@ -1,0 +1,62 @@
+-- No table changes. The number keeps release 0.15.0 from misreading stored work, such as undo steps and the new fields of
+-- steps and triggers. The statements convert what only releases up to 0.4.0 wrote.
+
+-- Release 0.2.0 stored the ids of an upload in records, 1,000 under each key BATCH/ROWS_BEFORE. Each row becomes a stored row
+-- with its id as a column (definitions/rendering.py). Task ids count up in their last 12 bits, and then in their time.
+WITH RECURSIVE upload AS (
+    SELECT batch.id, batch.ranges, batch.meta -> 'id_column' AS id_column
+    FROM record JOIN batch ON batch.id = CAST(record.key AS INTEGER) WHERE record.collection = 'input_ids.rows'
+), upload_row (batch, id_column, place, task, remaining) AS (
+    SELECT upload.id, id_column, sum(part.value ->> 1) OVER (PARTITION BY upload.id ORDER BY part.key) - (part.value ->> 1),
+        part.value ->> 0, part.value ->> 1
+    FROM upload, json_each(upload.ranges) AS part
+    UNION ALL
+    SELECT batch, id_column, place + 1, task + iif(task & 4095 = 4095, (1 << 22) - 4095, 1), remaining - 1
+    FROM upload_row WHERE remaining > 1
+), input_id AS MATERIALIZED (
+    SELECT CAST(record.key AS INTEGER) AS batch, substr(record.key, instr(record.key, '/') + 1) + item.key AS place,
+        json_quote(item.value) AS cell
+    FROM record, json_each(CAST(record.value AS TEXT)) AS item WHERE record.collection = 'input_ids'
+), id_field AS MATERIALIZED (
+    SELECT task, id_column || ':' || coalesce(cell, 'null') AS field FROM upload_row LEFT JOIN input_id USING (batch, place)
+)
+UPDATE payload SET codec = 2, data = CAST(CASE
+    -- A row in a later stage has only the previous result, in a list.
+    WHEN substr(data, 1, 1) = x'5b' THEN '{' || field || ',"$arguments":[{},{}]}' || char(30) || substr(data, 2, length(data) - 2)
+    ELSE substr(data, 1, length(data) - 1) || iif(length(data) > 2, ',', '') || field || ',"$arguments":[{},' || data || ']}'
+END AS BLOB)
+FROM id_field WHERE payload.id = id_field.task AND payload.codec = 0;
+
+UPDATE batch SET meta = json_set(meta, '$.definition.id_column', meta ->> 'id_column')
+WHERE id IN (SELECT CAST(key AS INTEGER) FROM record WHERE collection = 'input_ids.rows');
+
+DELETE FROM record WHERE collection IN ('input_ids', 'input_ids.rows');
+
+-- A goal's progress got the tokens and the cost of a cycle only when that had ended.
+INSERT INTO fact (component, key, value, version, changed_us)
+SELECT 'progress', plan.key, json_set(
+    coalesce(progress.value, '{}'),
+    '$.tokens', coalesce(progress.value ->> 'tokens', 0) + coalesce(plan.value ->> '$.cycle.tokens', 0),
+    '$.cost', round(coalesce(progress.value ->> 'cost', 0) + coalesce(plan.value ->> '$.cycle.cost', 0), 9)
+), coalesce(progress.version, 0) + 1, (SELECT clock_us FROM owner)
+FROM fact AS plan LEFT JOIN fact AS progress ON progress.component = 'progress' AND progress.key = plan.key
+WHERE plan.component = 'plan' AND plan.value IS NOT NULL AND plan.value ->> 'accounted' IS NOT TRUE
+ON CONFLICT (component, key) DO UPDATE SET value = excluded.value, version = excluded.version, changed_us = excluded.changed_us;
+
+-- The caps in tasks' own records and the usage in notices, which the next leader moves to accounts together with the late
+-- usage (scheduler/core/accounts/upgrade.py). A task that has succeeded needs no cap, since it cannot be replayed.
+WITH capped AS (
+    SELECT id FROM live WHERE json_type(body, '$[26][7]') = 'array'
+    UNION ALL
+    SELECT id FROM outcome WHERE state <> 6 AND json_type(body, '$[26][7]') = 'array'
+), notice AS (
+    SELECT value FROM fact WHERE component = 'durable' AND value ->> 'spend' IS NOT NULL
+)
+INSERT INTO fact (component, key, value, version, changed_us)
+SELECT 'accounts', 'leftovers', json_object(
+    'capped', json((SELECT json_group_array(id) FROM capped)), 'notices', json((SELECT json_group_array(json(value)) FROM notice))
+), 1, (SELECT clock_us FROM owner)
+WHERE EXISTS (SELECT 1 FROM capped) OR EXISTS (SELECT 1 FROM notice)
+    OR EXISTS (SELECT 1 FROM record WHERE collection = 'durable.late');
+
+DELETE FROM fact WHERE component = 'durable' AND value ->> 'kind' IN ('usage', 'budget');
