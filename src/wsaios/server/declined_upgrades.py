@@ -33,16 +33,19 @@ class UpgradeDecliningProtocol(HttpToolsProtocol):
         self.parser = _Parser(self)
         self._head_to_parse_again = b""
 
-    def parse(self, data: bytes) -> None:
+    def parse(self, received: bytes | memoryview) -> None:
         """Parse received data. If the parser stops at an offer that is declined, continue with a new parser."""
+        data = received
         while True:
             try:
                 httptools.HttpRequestParser.feed_data(self.parser, data)
             except httptools.HttpParserUpgrade as offer:
+                (head_end,) = offer.args
+                rest = data[head_end:]
                 if not self._head_to_parse_again:
-                    raise
-                (body_start,) = offer.args
-                data = self._head_to_parse_again + data[body_start:]
+                    # uvicorn continues at this offset in what it has received.
+                    raise httptools.HttpParserUpgrade(len(received) - len(rest)) from None
+                data = self._head_to_parse_again + rest
                 self._head_to_parse_again = b""
                 self.parser = _Parser(self)
             else:

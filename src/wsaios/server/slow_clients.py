@@ -32,7 +32,7 @@ class TimedProtocol(UpgradeDecliningProtocol):
         self._stop_timer()
         super().connection_lost(exc)
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Parse the data. Most requests arrive whole, and need no timer."""
         super().data_received(data)
         if self._in_headers:
@@ -41,7 +41,7 @@ class TimedProtocol(UpgradeDecliningProtocol):
                 self._close(_TOO_LARGE)
                 return
         # Empty lines begin no request, but they end uvicorn's wait for an idle connection.
-        if (self._arriving or data.isspace()) and self._is_idle():
+        if (self._arriving or bytes(data).isspace()) and self._is_idle():
             self._start_timer()
 
     def on_message_begin(self) -> None:

@@ -72,7 +72,8 @@ def test_calls_that_outlast_the_drain_time_get_errors_in_the_format_of_their_api
             client_of(server, max_retries=0) as client,
             socket.create_connection(address_of(server)) as unfinished,
         ):
-            head = f"POST /api/v1/tasks HTTP/1.1\r\nAuthorization: Bearer {ADMIN_KEY}\r\nContent-Length: 9\r\n\r\n"
+            head = "POST /api/v1/tasks HTTP/1.1\r\nHost: localhost\r\n"
+            head += f"Authorization: Bearer {ADMIN_KEY}\r\nContent-Length: 9\r\n\r\n"
             unfinished.sendall(head.encode())
             whole = pool.submit(refused, 503, ask, client, "hold whole")
             streams = [

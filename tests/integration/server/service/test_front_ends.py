@@ -211,6 +211,25 @@ def test_one_connection_takes_several_chunked_requests_that_offer_http_2(either_
             assert re.findall(rb"HTTP/1.1 (\d+)", answers.read()) == [b"201", b"201", b"200"]
 
 
+def test_requests_with_and_without_a_body_that_offer_http_2_can_follow_each_other(either_server):
+    offer = "Connection: Upgrade", "Upgrade: h2c"
+    body = json.dumps(TASK).encode()
+    requests = head("POST", "/tasks", *offer, f"Content-Length: {len(body)}") + body
+    requests += head("GET", "/tasks?limit=1", *offer) + head("GET", "/tasks?limit=1", "Connection: close")
+    with connect(either_server) as connection:
+        connection.sendall(requests)
+        with connection.makefile("rb") as answers:
+            assert re.findall(rb"HTTP/1.1 (\d+)", answers.read()) == [b"201", b"200", b"200"]
+
+
+def test_a_submission_without_a_host_is_refused_like_any_other_request(either_server):
+    body = json.dumps(TASK).encode()
+    request = re.sub(rb"Host: .*\r\n", b"", head("POST", "/tasks", f"Content-Length: {len(body)}"))
+    with connect(either_server) as connection:
+        connection.sendall(request + body)
+        assert connection.recv(12) == b"HTTP/1.1 400"
+
+
 def test_a_revoked_key_is_refused_by_every_front_end(server):
     made = ok(server.http.post("/keys", json={"tenant": unique(), "role": "submitter"}), 201)
     clients = one_client_for_each(server, made["key"])
