@@ -23,6 +23,7 @@ COMMITS = {
     "0.12.0": "858f2bfe",
     "0.13.0": "fba917f1",
     "0.14.0": "33b92843",
+    "0.15.0": "ec028eefc",
 }
 PREVIOUS = list(COMMITS)[-1]
 
