@@ -102,7 +102,12 @@ class Server:
 
     @asynccontextmanager
     async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
-        """Run the scheduler during the block. If there is no credential at all, print a new admin key."""
+        """Run the scheduler during the block. If there is no credential at all, print a new admin key.
+
+        Raises:
+            InvalidInput: a route that was added to `app` has the method and path of a built-in one.
+        """
+        self.app.state.own_routes.refuse_hidden()
         self.gateway.waits.closed = False
         await self.scheduler.start()
         try:

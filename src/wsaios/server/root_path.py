@@ -9,7 +9,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.server.rest.routing import FallbackRoute
+from wsaios.server.rest.openai.app import RERANK_V2
 
 _PREFIX: Final = re.compile(r"(/(?!\.+(/|\Z))[A-Za-z0-9._~-]+)*")
 
@@ -19,8 +19,8 @@ def serve_under(app: Starlette, given: str) -> None:
     if not _PREFIX.fullmatch(prefix := given.removesuffix("/")):
         raise InvalidInput(option("root_path"), f"must be a path such as /jobs, not {given!r:.80}")
     if prefix:
-        # The user's prefix takes precedence over a fallback route, so a proxy need not remove /v2.
-        paths = [getattr(route, "path", "") for route in app.routes if not isinstance(route, FallbackRoute)]
+        # Without this route, a proxy need not remove the prefix /v2.
+        paths = {getattr(route, "path", "") for route in app.routes} - {RERANK_V2}
         app.add_middleware(RootPath, prefix=prefix, paths=paths)
 
 

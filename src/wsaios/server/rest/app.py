@@ -20,7 +20,7 @@ from wsaios.server.rest.anthropic.errors import error_response as anthropic_erro
 from wsaios.server.rest.gateway import Gateway
 from wsaios.server.rest.leader_link import CHALLENGE, PROOF
 from wsaios.server.rest.openai import app as openai_api
-from wsaios.server.rest.own_routes import RoutePrecedence
+from wsaios.server.rest.own_routes import OwnRoutes
 from wsaios.server.rest.route_cache import RouteCache
 from wsaios.server.rest.routes import (
     accounts,
@@ -100,7 +100,8 @@ def build_app(
 ) -> FastAPI:
     """Return an app with these routes. Only the probes and the API's own documentation need no credential.
 
-    The `undocumented` routes come last, and the OpenAPI document leaves them out.
+    The `undocumented` routes come last, and the OpenAPI document leaves them out. ``app.state.own_routes`` is the
+    `OwnRoutes` for those that a program adds.
     """
     app = FastAPIOffline(
         title="WSAIOS",
@@ -136,7 +137,8 @@ def build_app(
 
     app.router.routes.extend(route for group in groups for route in group.bind(gateway))
     app.router.routes.extend(undocumented)
-    app.add_middleware(RouteCache, router=app.router, set_precedence=RoutePrecedence(app.router, gateway.log).apply)
+    own_routes = app.state.own_routes = OwnRoutes(app.router, gateway.log)
+    app.add_middleware(RouteCache, router=app.router, on_change=own_routes.log_hidden)
     generate = app.openapi
 
     def document() -> dict[str, Any]:

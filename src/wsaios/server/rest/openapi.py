@@ -8,7 +8,6 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.server.rest import problems
-from wsaios.server.rest.own_routes import is_reserved
 from wsaios.server.rest.routing import Operation, Routes
 
 _ERRORS: Final = {
@@ -56,8 +55,6 @@ def describe(document: dict[str, Any], groups: Iterable[Routes]) -> dict[str, An
     for group in groups:
         for operation in group.operations:
             path = document.setdefault("paths", {}).setdefault(operation.template, {})
-            if operation.method.lower() in path and not is_reserved(operation.method, operation.template):
-                continue
             described = path[operation.method.lower()] = {"tags": [group.tag], **_operation(operation, schemas)}
             if group.error_type is not None:
                 error = {

@@ -8,7 +8,7 @@ from wsaios.server.rest.routing import Routes
 PREFIX: Final = "/v1"
 
 
-def openai_routes(prefix: str = PREFIX, *, fallback: bool = False) -> Routes:
+def openai_routes(prefix: str = PREFIX) -> Routes:
     """Return an empty group of routes, which answers errors as OpenAI does."""
     return Routes(
         "openai",
@@ -17,5 +17,4 @@ def openai_routes(prefix: str = PREFIX, *, fallback: bool = False) -> Routes:
         error_type=ErrorObject,
         request_id_header="x-request-id",
         third_party=True,
-        fallback=fallback,
     )
