@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from wsaios.config.convert import key_path
-from wsaios.config.sections.model_prefixes import as_written
 from wsaios.config.sections.models import Api, ModelConfig
 from wsaios.definitions.model_inputs import merge_params
 from wsaios.inference.anthropic.parameters import thinks
@@ -35,8 +34,6 @@ class AnthropicModel(OpenAiModel):
         super().__init__(name, config, warn, cause_of, key_function)
         self._responses = ResponsesApi(warn, configured=False, for_claude=True)
         self._params = config.params
-        # Parameters that Anthropic lacks may be meant for the other reading of the declaration.
-        self._is_certain = as_written(config) is None
         self.check_params(key_path(key_path("models", name), "params"), config.params)
 
     @property
@@ -55,8 +52,7 @@ class AnthropicModel(OpenAiModel):
 
     def unsupported_params(self) -> dict[str, Any]:
         """Return the parameters that the Messages API or the model lacks."""
-        models = self.names if self._is_certain else ()
-        return {name: neutral for model in models for name, neutral in unsupported_params(model).items()}
+        return {name: neutral for model in self.names for name, neutral in unsupported_params(model).items()}
 
     def check_params(self, field: str, params: Mapping[str, Any]) -> None:
         """Raise `InvalidInput` for parameters with which every request would be refused."""
@@ -64,9 +60,8 @@ class AnthropicModel(OpenAiModel):
         if "tools" not in body:
             body.pop("tool_choice", None)  # each row may bring its own tools
         try:
-            if self._is_certain:
-                for model in self.names:
-                    translate(body, model)
+            for model in self.names:
+                translate(body, model)
         except InvalidRequest as error:
             raise InvalidInput(field, str(error)) from None
 

@@ -57,8 +57,8 @@ class Forwarder:
         body = given.request.body
         adapter = self._adapters.of(server)
         if NATIVE_REQUEST in body and not adapter.is_translated:
-            # The gateway went by the prefix of the model's name, but the server takes that name as written.
-            raise InvalidRequest('this server lacks Anthropic\'s API; to use /v1/messages, set backend = "openai"')
+            # The model's backend has changed since the gateway accepted the request.
+            raise InvalidRequest("the model no longer has the backend anthropic; send the request again")
         if url == RESPONSES:
             # A translation to chat has to name the token limit as the model does.
             params = apply_rules(given.params, Rules(token_limit=adapter.rules.token_limit))

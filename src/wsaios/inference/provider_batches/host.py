@@ -5,7 +5,7 @@ import hashlib
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, cast
 
 import msgspec
 
@@ -22,7 +22,6 @@ from wsaios.inference.provider_batches.anthropic_api import AnthropicBatches
 from wsaios.inference.provider_batches.api import BatchApi
 from wsaios.inference.provider_batches.gemini_api import KEY_HEADER, GeminiBatches
 from wsaios.inference.provider_batches.http import BatchHttp
-from wsaios.inference.provider_batches.name_fallback import BatchNameFallback
 from wsaios.inference.provider_batches.openai_api import OpenAiBatches
 from wsaios.inference.provider_batches.queue_quota import QueueQuotas
 from wsaios.inference.serving.handler import ServedModel
@@ -59,8 +58,9 @@ class Account(NamedTuple):
     origin: Origin | None
 
 
-def adapter_of(backend: OpenAiModel) -> Adapter:
+def adapter_of(model: ServedModel) -> Adapter:
     """Return what prepares the requests to the endpoint that gets the batches of a model with a batch API."""
+    backend = cast("OpenAiModel", model.backend)
     return backend.adapters.of(next(endpoint for endpoint in backend.endpoints if endpoint.weight))
 
 
@@ -83,7 +83,6 @@ class Host:
         self.stopping = False
         self.quotas = QueueQuotas(records)
         self.http = BatchHttp()
-        self.readings = BatchNameFallback(log)
         self._models = models
         self._renewed_keys: dict[str, ApiKey] = {}
         self._changed = asyncio.Event()
@@ -96,7 +95,7 @@ class Host:
     def endpoints(self, handler: str) -> list[EndpointConfig]:
         """Return the endpoints of a handler's model, those that are only for failover last."""
         model = self.model(handler)
-        endpoints = [] if model is None else self.readings.of(model).endpoints
+        endpoints = [] if model is None else model.backend.endpoints
         return sorted(endpoints, key=lambda endpoint: not endpoint.weight)
 
     def account(self, handler: str, backend: str, endpoint: EndpointConfig) -> Account:

@@ -12,7 +12,6 @@ from wsaios.engines.invoke.usage import add_charges
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.endpoints.api_key import hide_credentials
-from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
 from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
@@ -45,7 +44,7 @@ class JobResults:
         self._stop: Stop | None = None
         model = host.model(job.handler)
         definition = host.definition(job.batch)
-        self._adapter = None if model is None else adapter_of(host.readings.of_job(model, job))
+        self._adapter = None if model is None else adapter_of(model)
         params = [definition.params, None if model is None else model.config.params]
         for _, error in status.errors:
             hide_credentials(error, params)
@@ -65,18 +64,13 @@ class JobResults:
             places = await asyncio.to_thread(self._places, file)
             answered = {row for row in range(job.rows) if row in places and not places[row][0]}
             self._accept(answered)
-            needs_other_reading = self._note_reading(file, places, is_answered=bool(answered))
-            if needs_other_reading:
-                self._stop = None
             order = sorted(range(job.rows), key=lambda row: (row not in answered, row))
             reports = list[Report]()
             answers = {}
             size_bytes = 0
             for count, row in enumerate(order[job.settled :], job.settled + 1):
                 sent = self._sent.rows[row]
-                if needs_other_reading:
-                    outcome = Outcome([Returned(*sent.ref)])
-                elif row in places:
+                if row in places:
                     file.seek(places[row][1])
                     size_bytes += len(line := file.readline())
                     outcome = await self._reader.read(sent, self._sent.readings[sent.reading], _decode(line))
@@ -126,30 +120,6 @@ class JobResults:
                 places[row] = min(place, places.get(row, place))
             offset += len(text)
         return places
-
-    def _note_reading(self, file: IO[bytes], places: dict[int, tuple[bool, int]], *, is_answered: bool) -> bool:
-        """Learn whether the server takes the job's reading of the declaration. Return True if the other is tried."""
-        model = self._host.model(self._job.handler)
-        if model is None or self._status.lost:
-            return False
-        readings = self._host.readings
-        reading = readings.of_job(model, self._job)
-        if is_answered:
-            readings.settle(model, reading)
-            return False
-        error = self._first_error(file, places)
-        return error is not None and readings.changes_after(model, reading, error)
-
-    def _first_error(self, file: IO[bytes], places: dict[int, tuple[bool, int]]) -> ApiError | None:
-        if self._status.errors:
-            return self._status.errors[0][1]
-        if places:
-            file.seek(places[min(places)][1])
-            try:
-                self._api.response(_decode(file.readline()))
-            except ApiError as error:
-                return error
-        return None
 
     def _accept(self, answered: set[int]) -> None:
         """Tell the adapter which of its fields the server has taken."""

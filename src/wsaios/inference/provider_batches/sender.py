@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wsaios.config.sections.models import OPENAI
 from wsaios.engines.invoke.arguments import Unfit, arguments_of
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.outcomes import raised, returned
@@ -19,7 +18,6 @@ from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.openai.errors import ApiError
-from wsaios.inference.openai.model import OpenAiModel
 from wsaios.inference.provider_batches.host import (
     BACKOFF,
     FIRST_POLL_S,
@@ -70,9 +68,6 @@ class Sender:
         waits: Whether its rows wait for room under a cap or in the provider's queue.
     """
 
-    _reading: OpenAiModel
-    """The reading of the model's declaration for which the lines are made."""
-
     def __init__(self, host: Host, first: Attempt, handler: Handler, failures: Failures, start: Start) -> None:
         self._host = host
         self._batch = first.batch
@@ -120,7 +115,7 @@ class Sender:
         model = host.model(name)
         if model is None:
             raise ModelUnavailable(name, "it is no longer a model on a server")
-        account = self._choose_account(model)
+        account = host.account(name, model.config.backend, host.endpoints(name)[0])
         if account.api.only_chat and model.backend.api != "chat":
             stop = Stop("provider_batch", "only chat requests are sent in it, so send these rows directly instead")
             await host.act(StopSending(self._batch, name, stop, no_api=True))
@@ -135,10 +130,6 @@ class Sender:
         while True:
             while self._inbox:
                 await self._prepare(model, account)
-            if self._host.readings.of(model) is not self._reading:
-                await self._give_back_all()
-                account = self._choose_account(model)
-                continue
             limits = account.api.limits
             if self._may_run_out and not self._sends_trial_job and self._needs_trial():
                 await self._begin_trial()
@@ -151,21 +142,6 @@ class Sender:
                 await self._release_repeats()
             else:
                 return
-
-    def _choose_account(self, model: ServedModel) -> Account:
-        """Return the batch API under the reading that is now in use. Raises `ModelUnavailable` without a key."""
-        host = self._host
-        name = self._handler.name
-        self._reading = host.readings.of(model)
-        try:
-            return host.account(name, self._backend_of(model), host.endpoints(name)[0])
-        except ModelUnavailable as error:
-            if not host.readings.changes_after(model, self._reading, error):
-                raise
-        return self._choose_account(model)
-
-    def _backend_of(self, model: ServedModel) -> str:
-        return model.config.backend if self._reading is model.backend else OPENAI
 
     def _needs_trial(self) -> bool:
         return self._host.provider_jobs.is_untried(self._batch, self._handler.name)
@@ -244,9 +220,9 @@ class Sender:
     ) -> Sequence[Report]:
         """Add a row's line, or return its failure."""
         try:
-            line = line_for(attempt, given, account.api, adapter_of(self._reading), model, key)
+            line = line_for(attempt, given, account.api, adapter_of(model), model, key)
         except InvalidRequest as error:
-            return () if self._host.readings.changes_after(model, self._reading, error) else raised([attempt], error)
+            return raised([attempt], error)
         if _bytes_of(line) > account.api.limits.size_bytes:
             return raised([attempt], Unfit("the request is larger than a whole batch of this provider may be"))
         self._lines.append(line)
@@ -265,7 +241,7 @@ class Sender:
             batch=self._batch,
             tenant=self._tenant,
             handler=name,
-            backend=self._backend_of(model),
+            backend=model.config.backend,
             endpoint=account.endpoint,
             account=account.digest,
             origin=account.origin,
@@ -281,9 +257,7 @@ class Sender:
             self._start(running, lines)
             self._wait_s = FIRST_POLL_S / 10
             self.waits = False
-            error = await running.creation
-            if error is None or not host.readings.changes_after(model, self._reading, error):
-                await self._created(admission.job, error)
+            await self._created(admission.job, await running.creation)
         elif not gone:
             before = self._unsettled()
             self.waits = self._wait_s > FIRST_POLL_S / 10

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.file import Config
-from wsaios.config.sections.model_prefixes import as_written
+from wsaios.config.sections.model_prefixes import has_own_servers
 from wsaios.config.sections.models import OPENAI, EndpointConfig, ModelConfig, name_on_server
 from wsaios.config.sections.prices import Price
 from wsaios.inference.endpoints.failover import endpoint_id
@@ -26,7 +26,7 @@ def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     If it has no rate for cache writes, and the model charges more for them, it gets the provider's surcharge.
     """
     known_as = model.model or name_on_server(name, model.backend)
-    written = (as_written(model) or model).model or known_as
+    written = f"{model.backend}:{known_as}" if has_own_servers(model) else known_as
     price = model.price or config.prices.get(name) or config.prices.get(known_as) or config.prices.get(written)
     names = [endpoint.model or known_as for endpoint in model.endpoints] or [known_as]
     if model.family:

@@ -14,7 +14,7 @@ import msgspec
 
 from wsaios.config.file import Config
 from wsaios.config.files.schema_file import read_schema
-from wsaios.config.sections.model_prefixes import as_written, declared_model, with_backend
+from wsaios.config.sections.model_prefixes import declared_model, with_backend
 from wsaios.config.sections.models import (
     ANTHROPIC,
     KEY_SOURCES,
@@ -98,7 +98,7 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     options = dict(options)
     if backend is None:
         key_function = _take_key_function(with_backend(name, options).get("backend", OPENAI), options)
-        # In code, the prefix of the model's own name has always chosen the backend.
+        # As on the command line, the prefix of the model's own name chooses the backend.
         is_certain = backend_in(name) not in {None, OPENAI}
         return declared_model("", name, with_backend(name, options) if is_certain else options), key_function
     key_function = _take_key_function(backend, options)
@@ -342,10 +342,7 @@ class Models:
             kind = _SERVER_BACKENDS[config.backend]
             key_function = cast("KeyFunction | None", source)
             warn = partial(self._log.warning, model=name)
-            backend = kind(name_on_server(name, config.backend), config, warn, cause_of, key_function)
-            if (written := as_written(config)) is not None:
-                backend.as_written = OpenAiModel(name_on_server(name, OPENAI), written, warn, cause_of)
-            return backend
+            return kind(name_on_server(name, config.backend), config, warn, cause_of, key_function)
         if config.backend == TRANSFORMERS:
             return TransformersBackend(name, config, self.config.folder)
         if config.backend == OCR_BACKEND:

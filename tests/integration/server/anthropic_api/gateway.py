@@ -19,9 +19,6 @@ conversation_memory_s = 0
 [models.haiku]
 backend = "anthropic"
 model = "claude-haiku-4-5"
-[models.as_written]
-model = "anthropic:claude-haiku-4-5"
-base_url = "{url}"
 [access.quotas.poor]
 request_limit = "1/h"
 [access.quotas]

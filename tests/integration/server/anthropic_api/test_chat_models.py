@@ -150,7 +150,6 @@ def test_hints_are_left_out_and_each_is_logged_once(server, sent):
         ({"messages": []}, "messages"),
         ({"max_tokens": None}, "max_tokens"),
         ({"max_tokens": True}, "max_tokens"),
-        ({"model": "as_written"}, 'backend = "openai"'),
     ],
 )
 def test_what_cannot_be_done_is_refused_before_the_model_runs(http, provider, fields, named):
