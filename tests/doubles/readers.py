@@ -19,8 +19,11 @@ def write_pdfs(*words: str, **by_name: str) -> None:
         Path("in", f"{name}.pdf").write_text(SIGNATURE + word)
 
 
-def swap_pdf_reader(patch: pytest.MonkeyPatch, version: str, **documents: Document) -> None:
-    """Read each PDF as `version` and its word, or as the document that is given for that word."""
+def swap_pdf_reader(patch: pytest.MonkeyPatch, version: str, *, is_fix: bool = True, **documents: Document) -> None:
+    """Read each PDF as `version` and its word, or as the document that is given for that word.
+
+    Unless it `is_fix` of our own reader, it keeps the revision, as after a library's upgrade.
+    """
 
     def read_pdf(data: bytes, _name: str, _options: ReadingOptions) -> Document:
         word = data.decode().removeprefix(SIGNATURE)
@@ -28,8 +31,8 @@ def swap_pdf_reader(patch: pytest.MonkeyPatch, version: str, **documents: Docume
 
     patch.setattr(pdf_text, "read_pdf", read_pdf)
     patch.setattr(reader_pool, "has_all_libraries", lambda: False)  # so that this process reads
-    for module in (texts, planner):
-        patch.setattr(module, "readers_version", lambda: version)
+    if is_fix:
+        patch.setattr(texts, "reader_revision", lambda *_, **__: version)
 
 
 def leave_out_of_meta(patch: pytest.MonkeyPatch, key: str) -> None:

@@ -76,7 +76,7 @@ RereadOption = Annotated[
     bool,
     typer.Option(
         "--reread",
-        help="If WSAIOS now extracts different text from a file, use the new text and pay for a new answer. "
-        "Functions run again on every row.",
+        help="Parse the documents again, as after upgrading a PDF library, and pay for the texts that have changed. "
+        "If any has, functions run again on every row.",
     ),
 ]

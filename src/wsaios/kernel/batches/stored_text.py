@@ -17,8 +17,8 @@ class StoredText(msgspec.Struct, frozen=True, array_like=True):
     """What was read from one file.
 
     Attributes:
-        key: A digest of the file, the reading options and the readers' versions. For the text that one batch or
-            run was given, it is ``ID/DIGEST``, and the digest leaves out the versions.
+        key: A digest of the file, the reading options and its reader's revision. For the text that one batch or
+            run was given, it is ``ID/DIGEST``, and the digest leaves out the revision.
         details: The reader's own data: its notes, and the text unless a row has it.
         row: The 1-based row of the batch, or of the run's input, that has the text, or 0.
         column: The column of that row.

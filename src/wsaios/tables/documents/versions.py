@@ -1,25 +1,18 @@
-"""Identify the readers, so that a stored text is used only by those that would produce it again."""
+"""The revisions of our readers, under which texts are stored, and the libraries that the readers need."""
 
-import hashlib
 import os
-import sys
 from functools import cache
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.errors import MissingExtra
 
 _MODULES: Final = ("pypdf", "pypdfium2", "markdownify", "bs4", "lxml")
-_DISTRIBUTIONS: Final = (
-    "pypdf",
-    "pypdfium2",
-    "fonttools",
-    "markdownify",
-    "beautifulsoup4",
-    "lxml",
-    "charset-normalizer",
-)
+REVISIONS: Final = {"pdf": 1, "word": 1, "html": 1, "mail": 1, "image": 1}
+"""Raise a format's revision after fixing a misreading. Its files are then parsed again, and changed texts are paid for.
+
+A library's version is no part of a text's key, so that its upgrade changes no request.
+"""
 OCR_MODULES: Final = ("rapidocr", "onnxruntime", "PIL", "pypdfium2")
 _RECOGNITION: Final = 1
 """Raise this when our own code makes another text of a picture. All pages are then recognised again."""
@@ -39,14 +32,12 @@ def module_files() -> list[str | None]:
     return [os.path.realpath(spec.origin) if spec and spec.origin else None for spec in specs]
 
 
-@cache
-def readers_version() -> str:
-    """Return a digest of the readers' source, and of the versions of Python and of the libraries."""
-    versions = [sys.version_info[:3], *map(_version_of, ("wsaios", *_DISTRIBUTIONS))]
-    digest = hashlib.sha256(repr(versions).encode())
-    for path in sorted(Path(__file__).parent.rglob("*.py")):
-        digest.update(path.read_bytes())
-    return digest.hexdigest()[:16]
+def reader_revision(document_format: str, *, ocr: bool) -> str:
+    """Return the revision of the code that reads a format in `REVISIONS`. An e-mail's body may be HTML."""
+    revision = f"{document_format}-{REVISIONS[document_format]}"
+    if document_format == "mail":
+        revision += f"+html-{REVISIONS['html']}"
+    return f"{revision}+ocr-{_RECOGNITION}" if ocr and document_format in {"pdf", "image"} else revision
 
 
 def require_recogniser() -> None:

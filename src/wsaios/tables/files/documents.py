@@ -146,7 +146,7 @@ class DocumentTable(InputTable):
 
     def has_own_text(self, number: int) -> bool:
         """Return whether a row has its document's text as a column, and no earlier one."""
-        return self.needs_text and number not in self._earlier
+        return self.needs_text and number not in self._earlier and not self.document_of(number).failure
 
     def reading_of(self, number: int) -> Document:
         """Return what a reader gave for a row's file: the earlier document if the row has one, or else today's."""
@@ -162,7 +162,8 @@ class DocumentTable(InputTable):
                 return True
             if is_attached and not self.needs_text:
                 return False
-        return earlier.text != today.text
+        is_attached = self.is_attached(number)
+        return _sent_text(earlier, is_attached=is_attached) != _sent_text(today, is_attached=is_attached)
 
     def use_documents(self, earlier: Mapping[int, SpooledDocument]) -> None:
         """Give the rows with these numbers an earlier document, and all others today's."""
@@ -214,19 +215,25 @@ class DocumentTable(InputTable):
             )
 
     def _document(self, index: int, *, is_attached: bool) -> Document:
-        if self.needs_text:
-            document = self.reading_of(index + 1)
-            return replace(document, failure="", unread="") if is_attached else document
-        if is_attached or self._use.attaches == "none":
+        if not self.needs_text and (is_attached or self._use.attaches == "none"):
             return Document()
         try:
-            return self.reading_of(index + 1)
-        except MissingExtra as error:  # the attached files need no library, so only this row fails
-            return Document(failure=str(error))
+            document = self.reading_of(index + 1)
+        except MissingExtra as error:
+            if self.needs_text:
+                raise
+            return Document(failure=str(error))  # the attached files need no library, so only this row fails
+        if is_attached:
+            return replace(document, failure="", unread="")
+        return Document(failure=document.failure, is_scan=document.is_scan) if document.failure else document
 
     def _is_attachable_scan(self, index: int, document: Document) -> bool:
-        """Return whether a file is a scan that can be attached. If it is too large, any text is sent instead."""
+        """Return whether a file is a scan that can be attached. If it is too large, a usable text is sent instead."""
         if not document.is_scan or not self.texts.is_media(index):
             return False
         size_bytes = self.texts.sizes[index] * 4 // 3 + len(msgspec.json.encode(document.text)) + _PROMPT_BYTES
-        return not document.text or size_bytes <= self._use.request_bytes
+        return bool(document.failure) or not document.text or size_bytes <= self._use.request_bytes
+
+
+def _sent_text(document: Document, *, is_attached: bool) -> str:
+    return "" if document.failure and not is_attached else document.text

@@ -6,7 +6,6 @@ import pytest
 
 import wsaios
 from tests.doubles.documents import word_file
-from wsaios.batches.plan import planner
 from wsaios.tables.documents.html.controls import Controls
 from wsaios.tables.documents.word import text as word_text
 from wsaios.tables.files import texts
@@ -21,8 +20,7 @@ def ask(**options):
 @contextmanager
 def as_release(version):
     with pytest.MonkeyPatch.context() as patch:
-        for module in (texts, planner):
-            patch.setattr(module, "readers_version", lambda: version)
+        patch.setattr(texts, "reader_revision", lambda *_, **__: version)
         if version == "0.5.0":
             patch.setattr(Controls, "can_open", lambda *_: True)
         else:

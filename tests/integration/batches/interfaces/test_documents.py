@@ -127,7 +127,7 @@ def earlier_reader(request):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(texts, "read_file", misread)
-        patch.setattr(texts, "readers_version", lambda: "earlier")
+        patch.setattr(texts, "reader_revision", lambda *_, **__: "earlier")
         patch.setattr(reader_pool, "has_all_libraries", lambda: False)  # so that this process reads
         if request.param == "as release 0.5.0":
             leave_out_of_meta(patch, "texts")
@@ -138,7 +138,7 @@ def test_only_a_document_whose_text_has_changed_is_asked_again(earlier_reader, p
     wsaios.map("in", model="chat", prompt="{text}", quiet=True)
     earlier_reader.undo()
     for _ in range(2):
-        rows = wsaios.map("in", model="chat", prompt="{text}", quiet=True, reread=True)
+        rows = wsaios.map("in", model="chat", prompt="{text}", quiet=True)
         assert [(row["text"], row["result"]) for row in rows] == [("one", "ONE"), ("two", "TWO")]
     assert sorted(provider.prompts) == ["one", "too", "two"]
     assert capfd.readouterr().err.count("asking again for 1 document whose text differs") == 1

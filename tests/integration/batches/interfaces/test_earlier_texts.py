@@ -20,10 +20,6 @@ def folder(provider, tmp_path, monkeypatch):
     write({"in/a.docx": letter("old"), "in/b.txt": "bilberry", "in/c.html": TAB})
 
 
-async def trim(text):
-    return text.strip()
-
-
 @pytest.mark.parametrize("cap", [{"max_cost": 0.01}, {"token_budget": 5}])
 def test_a_batch_at_its_cap_does_not_spend_it_again(provider, capfd, cap):
     with as_release("0.6.0"), pytest.raises(wsaios.BatchStopped):
@@ -59,17 +55,3 @@ async def test_a_batch_that_a_scheduler_is_running_gets_no_second_one(provider):
             patch.setattr(BatchDriver, "announce", lambda *arguments: released.set() or announce(*arguments))
             await asyncio.gather(first, start())
     assert sorted(provider.prompts) == ["Lamp", "bilberry", "old"]
-
-
-@pytest.mark.parametrize(
-    "stages", [{"handler": trim, "then": ["model/chat"]}, {"model": "chat", "prompt": "{text}", "then": [trim]}]
-)
-def test_a_pipeline_on_a_changed_folder_pays_only_for_new_files(provider, capfd, stages):
-    with as_release("0.6.0"):
-        wsaios.map("in", quiet=True, **stages)
-    provider.reset()
-    for name in ("d", "e"):
-        write({f"in/{name}.docx": letter(name)})
-        assert wsaios.map("in", quiet=True, **stages)[0]["text"] == "old"
-    assert sorted(provider.prompts) == ["Mill\n\nd", "Mill\n\ne"]
-    assert "today's reader: 'a.docx', 'c.html'" in capfd.readouterr().err

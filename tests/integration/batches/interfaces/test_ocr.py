@@ -150,7 +150,7 @@ def test_a_newer_library_buys_no_answer_again_unless_asked(command, provider, mo
     command(*words, "--ocr")
     swap_ocr_library(monkeypatch, "2", "sum")
     write({"in/d.png": grey(40)})
-    assert "for 2 documents whose text differs" in command(*words, "--ocr")
+    command(*words, "--ocr")
     assert provider.prompts == sorted([*TEXTS, "sum 40"])
     command(*words, "--ocr", "--reread")
     assert provider.prompts == sorted([*TEXTS, "sum 40", "sum 10", "sum 20\n\nsum 30"])
@@ -264,7 +264,7 @@ def test_a_recognised_text_is_sent_in_parts(provider):
 
 
 @pytest.mark.parametrize("words", [RUN, FLOW])
-def test_a_page_that_only_now_counts_as_a_scan_keeps_its_answer_until_reread(command, provider, monkeypatch, words):
+def test_a_page_that_only_now_counts_as_a_scan_is_asked_again(command, provider, monkeypatch, words):
     for name, stamp in {"in/b.pdf": "Filed and sealed. ", "front.pdf": "Signed and dated. "}.items():
         write({name: drawn_pdf(SCAN + typed(stamp * 14, y=3, size=2))})
     write({"back.pdf": grey(BLANK, kind="PDF")})
@@ -275,12 +275,9 @@ def test_a_page_that_only_now_counts_as_a_scan_keeps_its_answer_until_reread(com
     with monkeypatch.context() as earlier:
         earlier.setattr("wsaios.tables.documents.pdf.text.is_scanned", lambda _, text, **__: not text)
         earlier.setattr("wsaios.tables.files.reader_pool.has_all_libraries", lambda: False)
-        for module in ("tables.files.texts", "batches.plan.planner"):
-            earlier.setattr(f"wsaios.{module}.readers_version", lambda: "earlier")
+        earlier.setattr("wsaios.tables.files.texts.reader_revision", lambda *_, **__: "earlier")
         command(*words, "--ocr")
     provider.reset()
     write({"in/d.txt": "added"})
-    assert "--reread" in command(*words, "--ocr")
-    assert provider.prompts == ["added"]
-    command(*words, "--ocr", "--reread")
+    command(*words, "--ocr")
     assert len(provider.prompts) == 3

@@ -311,10 +311,8 @@ def test_a_stopped_batch_keeps_its_parts_when_the_reader_changes(provider, monke
     assert [(row["text"], row["result"]) for row in ask("in")] == [
         (text, text.upper()) for text in (report("old"), "old b")
     ]
-    write_pdfs("c")
-    ask("in")
-    assert provider.prompts == sorted([*cut(report("old"), 200), "old b", "new c"])
-    assert ask("in", reread=True)[0]["result"] == report("new", 60).upper()
+    assert provider.prompts == sorted([*cut(report("old"), 200), "old b"])
+    assert ask("in")[0]["result"] == report("new", 60).upper()
 
 
 @pytest.mark.parametrize(

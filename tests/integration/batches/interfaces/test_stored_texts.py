@@ -1,4 +1,4 @@
-"""A document is parsed once for all commands, and keeps an answer that an earlier reading of it has."""
+"""A document is parsed once for all commands."""
 
 import json
 import secrets
@@ -10,7 +10,7 @@ import pytest
 
 import wsaios
 from tests.integration.batches.interfaces.folders import ASK, write
-from tests.integration.batches.interfaces.stored_texts import TAB, as_release, ask, letter
+from tests.integration.batches.interfaces.stored_texts import ask
 from tests.integration.batches.interfaces.ways import CONFIG, HANDLER
 from wsaios.kernel.batches.stored_text import STORED_TEXTS
 from wsaios.tables.files import texts
@@ -92,9 +92,9 @@ def run_workflow(command, *flags, status=0):
 def test_workflows_and_batches_share_their_texts_until_the_work_is_pruned(command, parsed):
     ask(limit=1)
     write({"in/a.txt": ""})  # is left out, so that the later rows move up
-    for _ in range(2):
-        assert run_workflow(command, status=1) == ["apricot", "bilberry", "cherry"]
+    assert run_workflow(command, status=1) == ["apricot", "bilberry", "cherry"]
     assert ask()[-1]["text"] == "cherry"
+    assert run_workflow(command, status=1) == ["apricot", "bilberry", "cherry"]
     assert [name for name in parsed if name != "a.txt"] == ["a.html", "b.html", "c.html"]
     assert not any(b"bilberry" in value for value in stored())
     command("ledger", "prune", "--older-than-days", "0")
@@ -113,34 +113,3 @@ def test_a_workflow_on_a_service_parses_each_file_once(command, server, parsed, 
     for _ in range(2):
         assert run_workflow(command, "--ledger", server.url) == ["apricot", "bilberry", "cherry"]
     assert len(parsed) == 3
-
-
-def test_a_word_file_is_not_asked_again_only_for_its_headers(provider, capfd):
-    write({"in/d.docx": letter("old")})
-    with as_release("0.6.0"):
-        ask()
-    write({"in/e.docx": letter("new")})
-    assert ask(dry_run=True).reused == 4
-    for _ in range(2):
-        assert [(row["text"], row["result"]) for row in ask()[3:]] == [("old", "OLD"), ("Mill\n\nnew", "MILL\n\nNEW")]
-        assert "today's reader: 'd.docx'; reread=True asks again" in capfd.readouterr().err
-    assert len(provider.requests) == 5
-    wsaios.map("in/d.docx", model="chat", prompt="{text}", quiet=True, fresh=True)
-    assert ask()[3]["result"] == "MILL\n\nOLD"
-    assert len(provider.requests) == 6
-
-
-def test_a_restored_page_takes_its_newest_answer_also_in_a_changed_folder(provider, capfd):
-    write({"in/d.html": TAB, "in/e.html": f"Red {TAB}<p hidden>x"})
-    with as_release("0.5.0"):
-        ask()
-    write({"in/f.html": f"Blue {TAB}"})
-    with as_release("0.6.0"):
-        ask()
-    write({"in/g.html": "grape"})
-    provider.reset()
-    capfd.readouterr()
-    assert ask(dry_run=True).reused == 6
-    assert "keeps its earlier text for 3 documents" in capfd.readouterr().err
-    assert [row["result"] for row in ask()[3:6]] == ["LAMP\n\n40 WATTS", "RED LAMP\n\n40 WATTS\n\nX", "BLUE LAMP"]
-    assert provider.prompts == ["grape"]

@@ -1,10 +1,11 @@
-"""After the PDF reader has changed, no call and no function is repeated unless the user asks for it."""
+"""A fix of our PDF reader reaches the files that were misread, and a library's upgrade buys nothing again."""
 
 import json
 import secrets
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 import wsaios
 from tests.acceptance.model_service import chat
@@ -15,6 +16,7 @@ from tests.integration.batches.interfaces.logged_handler import logged
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
 from wsaios.batches.plan.inputs import stored_texts
 from wsaios.kernel.errors import InvalidInput
+from wsaios.tables.documents import versions
 from wsaios.tables.documents.document import Document
 
 RUN = ("batch", "run", "in", "--model", "chat", "--prompt", "{text}", "--out", "out.jsonl")
@@ -41,7 +43,7 @@ def texts_of(rows):
 @pytest.mark.slow
 @pytest.mark.parametrize("ledger", ["sqlite", "postgres", "server"])
 @pytest.mark.regression
-def test_a_finished_batch_asks_again_only_with_reread(command, provider, monkeypatch, request, ledger):
+def test_a_library_upgrade_asks_again_only_with_reread(command, provider, monkeypatch, request, ledger):
     if ledger == "postgres":
         monkeypatch.setenv("WSAIOS_LEDGER", request.getfixturevalue("postgres").fresh())
     elif ledger == "server":
@@ -49,48 +51,73 @@ def test_a_finished_batch_asks_again_only_with_reread(command, provider, monkeyp
         monkeypatch.setenv("WSAIOS_LEDGER", server.url)
         monkeypatch.setenv("WSAIOS_API_KEY", server.new_key(secrets.token_hex(8), "submitter"))
     command(*RUN)
-    swap_pdf_reader(monkeypatch, "new", c=Document("old c"))
-    note = "for 2 documents whose text differs with today's reader: 'a.pdf', 'b.pdf'; --reread"
-    assert note in command(*RUN, "--quiet")
+    swap_pdf_reader(monkeypatch, "new", is_fix=False, c=Document("old c"))
+    command(*RUN)
     write_pdfs("d")
-    assert note in command(*RUN, "--dry-run")
-    assert note in command(*RUN)
+    assert "reused: 3 rows" in command(*RUN, "--dry-run")
+    command(*RUN)
     assert provider.prompts == ["new d", *OLD]
     command(*RUN, "--reread")
-    assert "--reread" not in command(*RUN)
+    command(*RUN)
     assert provider.prompts == ["new a", "new b", "new d", *OLD]
+
+
+def test_a_fixed_reader_asks_again_about_the_texts_that_differ(command, provider, monkeypatch):
+    command(*RUN)
+    swap_pdf_reader(monkeypatch, "new", c=Document("old c"))
+    assert "reused: 1 row" in command(*RUN, "--dry-run")
+    assert "asking again for 2 documents whose text differs" in command(*RUN)
+    assert "asking again" not in command(*RUN)
+    assert provider.prompts == ["new a", "new b", *OLD]
+    assert [json.loads(line)["result"] for line in Path("out.jsonl").read_text().splitlines()] == [
+        "NEW A",
+        "NEW B",
+        "OLD C",
+    ]
+
+
+def test_a_fix_of_one_reader_leaves_the_texts_of_other_formats(monkeypatch):
+    monkeypatch.setattr("wsaios.tables.files.texts.reader_revision", versions.reader_revision)
+    ask()
+    swap_pdf_reader(monkeypatch, "new", is_fix=False)
+    monkeypatch.setitem(versions.REVISIONS, "html", 99)
+    assert texts_of(ask()) == OLD
+    monkeypatch.setitem(versions.REVISIONS, "pdf", 99)
+    assert texts_of(ask()) == ["new a", "new b", "new c"]
 
 
 def test_a_file_is_known_by_its_bytes_and_not_by_its_name(provider, monkeypatch):
     ask()
-    swap_pdf_reader(monkeypatch, "new")
+    swap_pdf_reader(monkeypatch, "new", is_fix=False)
     write_pdfs(a="edited")
     Path("in/c.pdf").rename("in/d.pdf")
     assert texts_of(ask()) == ["new edited", "old b", "old c"]
     assert provider.prompts == ["new edited", *OLD]
 
 
-def test_the_newest_answered_text_is_kept_also_after_its_first_batch_is_deleted(command, monkeypatch):
-    first = command(*RUN, "--json")["id"]
-    swap_pdf_reader(monkeypatch, "later")
-    ask(limit=1, reread=True)
-    ask(prompt="About {text}")
-    swap_pdf_reader(monkeypatch, "new")
-    assert texts_of(ask()) == ["later a", "old b", "old c"]
+@pytest.mark.parametrize("options", [(), ("--split", "200")])
+def test_a_text_outlasts_the_batch_that_first_had_it(command, monkeypatch, options):
+    first = command(*RUN, *options, "--json")["id"]
+    write_pdfs("d")
+    command(*RUN, *options)
     with wsaios.Client() as client:
         client.delete_batch(first)
-    write_pdfs("d")
-    assert texts_of(ask()) == ["later a", "old b", "old c", "new d"]
+    swap_pdf_reader(monkeypatch, "new", is_fix=False)
+    assert texts_of(ask()) == [*OLD, "old d"]
 
 
-@pytest.mark.parametrize("change", [{"prompt": "About {text}"}, {"system": "Be brief."}, {"fresh": True}])
-def test_a_new_request_gets_todays_text(monkeypatch, change):
+@pytest.mark.parametrize("option", ["fresh", "reread"])
+@pytest.mark.parametrize("is_workflow", [False, True])
+def test_parsing_again_replaces_the_stored_text(command, monkeypatch, option, is_workflow):
+    define("flow", {"model": "chat", "foreach": "input.rows", "prompt": "{text}"})
     ask()
-    swap_pdf_reader(monkeypatch, "new")
-    assert texts_of(ask(**change)) == ["new a", "new b", "new c"]
+    swap_pdf_reader(monkeypatch, "new", is_fix=False)
+    command(*(FLOW if is_workflow else RUN), f"--{option}")
+    swap_pdf_reader(monkeypatch, "newest", is_fix=False)
+    assert texts_of(ask(prompt="About {text}")) == ["new a", "new b", "new c"]
 
 
-@pytest.mark.parametrize("unstored", [(), ("earlier_texts",), ("earlier_texts", "readers")])
+@pytest.mark.parametrize("unstored", [(), ("earlier_texts",)])
 def test_a_capped_batch_continues_with_its_texts_its_attachments_and_its_cap(provider, monkeypatch, unstored):
     provider.script = lambda _: chat("fine")
     swap_pdf_reader(monkeypatch, "old", a=Document("???", unread="garbled page 1", is_scan=True))
@@ -115,7 +142,9 @@ def test_a_kept_text_has_its_mark_or_its_attachment(provider, monkeypatch, attac
     swap_pdf_reader(monkeypatch, "old", a=garbled)
     before = ask(attach_scans=attach_scans)
     assert before[0].get("prompt_warning") == (None if attach_scans else "partial")
-    swap_pdf_reader(monkeypatch, "new", b=Document("!!!", unread="garbled page 1", is_scan=True), c=Document())
+    swap_pdf_reader(
+        monkeypatch, "new", is_fix=False, b=Document("!!!", unread="garbled page 1", is_scan=True), c=Document()
+    )
     write_pdfs("d")
     for _ in range(2):
         assert ask(attach_scans=attach_scans)[:3] == before
@@ -125,7 +154,7 @@ def test_a_kept_text_has_its_mark_or_its_attachment(provider, monkeypatch, attac
 def test_a_file_that_could_not_be_read_gets_todays_text(provider, monkeypatch):
     swap_pdf_reader(monkeypatch, "old", a=Document())
     ask()
-    swap_pdf_reader(monkeypatch, "new")
+    swap_pdf_reader(monkeypatch, "new", is_fix=False)
     assert [row["result"] for row in ask()] == ["NEW A", "OLD B", "OLD C"]
     assert len(provider.requests) == 3
 
@@ -136,32 +165,20 @@ def test_a_function_keeps_the_texts_that_it_was_given(monkeypatch):
 
     results()
     swap_pdf_reader(monkeypatch, "new")
-    write_pdfs(c="edited")
-    assert results() == results() == ["old a", "old b", "new edited"]
-    assert len(Path("calls.log").read_text().splitlines()) == 6
-    results(reread=True)
-    write_pdfs("d")
-    assert results() == ["new a", "new b", "new edited", "new d"]
+    assert results() == OLD
+    assert len(Path("calls.log").read_text().splitlines()) == 3
+    assert results(reread=True) == results() == ["new a", "new b", "new c"]
 
 
 def test_a_comparison_asks_again_only_with_reread(provider, monkeypatch):
     options = {"model": "chat", "prompt": ["{text}", "About {text}"], "quiet": True}
     wsaios.compare("in", **options)
-    swap_pdf_reader(monkeypatch, "new", b=Document("old b"), c=Document("old c"))
+    swap_pdf_reader(monkeypatch, "new", is_fix=False, b=Document("old b"), c=Document("old c"))
     wsaios.compare("in", **options)
     assert len(provider.requests) == 6
     provider.reset()
     wsaios.compare("in", reread=True, **options)
     assert provider.prompts == ["About new a", "new a"]
-
-
-def test_a_batch_with_a_cheap_model_keeps_its_texts_beside_a_new_file(provider, monkeypatch):
-    provider.script = lambda request: with_logprobs(request, chat("fine"), -0.1)
-    options = {"cheap_model": "small", "cheap_price": "1,1"}
-    ask(**options)
-    swap_pdf_reader(monkeypatch, "new")
-    write_pdfs("d")
-    assert texts_of(ask(**options)) == [*OLD, "new d"]
 
 
 def interrupt_workflow(command):
@@ -187,12 +204,42 @@ def test_an_interrupted_workflow_continues_without_a_file_that_it_could_not_read
     assert provider.prompts == OLD[1:]
 
 
-def test_a_corrected_workflow_keeps_only_the_texts_that_have_an_answer(command, provider, monkeypatch):
+def test_a_workflow_keeps_its_texts_after_a_library_upgrade(command, provider, monkeypatch):
     interrupt_workflow(command)
-    swap_pdf_reader(monkeypatch, "new")
+    swap_pdf_reader(monkeypatch, "new", is_fix=False)
     write_pdfs("d")
     command(*FLOW)
-    assert provider.prompts == ["new b", "new c", "new d", "old a"]
+    assert provider.prompts == ["new d", *OLD]
+
+
+MOSTLY_SCANNED = Document("old a", failure="most of the PDF is scanned", is_scan=True)
+
+
+def test_a_finished_batch_fails_a_file_that_now_counts_as_a_scan(provider, monkeypatch):
+    ask()
+    swap_pdf_reader(monkeypatch, "old again", a=MOSTLY_SCANNED, b=Document("old b"), c=Document("old c"))
+    rows = ask()
+    assert [row["result"] for row in rows] == [None, "OLD B", "OLD C"]
+    assert "add --attach-scans" in rows[0]["error"]
+    assert provider.prompts == OLD
+
+
+def test_unfinished_work_keeps_a_file_that_now_counts_as_a_scan(command, provider, monkeypatch):
+    interrupt_workflow(command)
+    with pytest.raises(wsaios.BatchStopped):
+        ask(prompt="About {text}", max_cost=0.01)
+    swap_pdf_reader(monkeypatch, "old again", c=replace(MOSTLY_SCANNED, text="old c"))
+    assert "resuming unfinished" in command(*FLOW, "--max-cost", "1")
+    assert ask(prompt="About {text}", max_cost=1)[2]["result"] == "ABOUT OLD C"
+    assert len(provider.requests) == 6
+
+
+def test_an_attached_scan_keeps_the_text_of_its_readable_pages(provider, monkeypatch):
+    provider.script = lambda _: chat("fine")
+    swap_pdf_reader(monkeypatch, "old", a=MOSTLY_SCANNED)
+    assert texts_of(ask()) == ["", "old b", "old c"]
+    row = ask(attach_scans=True)[0]
+    assert (row["text"], row["result"]) == ("old a", "fine")
 
 
 def test_reread_replaces_an_interrupted_workflow_and_reuses_its_other_answers(command, provider, monkeypatch):
@@ -210,47 +257,11 @@ def test_reread_is_refused_where_it_cannot_apply(command):
     assert "applies only to --input-file" in command("workflow", "run", "flow.json", "--reread", status=2)
 
 
-def define(name, step, inputs=None):
-    inputs = inputs or {"rows": {"type": "array"}}
+def define(name, step):
+    inputs = {"rows": {"type": "array"}}
     write(
         {f"{name}.json": json.dumps({"name": name, "reuse": True, "input": inputs, "steps": [{"id": "ask", **step}]})}
     )
-
-
-@pytest.mark.slow
-@pytest.mark.regression
-def test_a_workflow_keeps_its_texts_after_many_runs_on_other_files(command, provider, monkeypatch):
-    define("flow", {"model": "chat", "foreach": "input.rows", "prompt": "{text}"})
-    command(*FLOW)
-    swap_pdf_reader(monkeypatch, "new")
-    for _ in range(16):
-        command("workflow", "run", "flow.json", "--input-file", "rows=in/a.pdf")
-    assert "keeps its earlier texts for 3 documents" in command(*FLOW)
-    assert provider.prompts == OLD
-
-
-@pytest.mark.slow
-@pytest.mark.regression
-def test_a_child_workflow_keeps_the_texts_that_it_was_given(command, provider, monkeypatch):
-    define("child", {"model": "chat", "args": {"prompt": "${input.text}"}}, {"text": {"type": "string"}})
-    define("flow", {"workflow": "child", "foreach": "input.rows", "args": {"text": "${item.text}"}})
-    command("workflow", "publish", "child.json")
-    command(*FLOW)
-    swap_pdf_reader(monkeypatch, "new")
-    write_pdfs("d")
-    command(*FLOW)
-    assert provider.prompts == ["new d", *OLD]
-
-
-@pytest.mark.slow
-@pytest.mark.regression
-def test_a_function_keeps_its_texts_after_many_batches_of_other_files(monkeypatch):
-    wsaios.map("in", handler=logged, quiet=True)
-    for number in range(10):
-        write_pdfs(d=str(number))
-        wsaios.map("in/d.pdf", handler=logged, quiet=True)
-    swap_pdf_reader(monkeypatch, "new")
-    assert texts_of(wsaios.map("in", handler=logged, quiet=True)) == [*OLD, "old 9"]
 
 
 def test_reread_with_a_cheap_model_asks_only_about_changed_texts(provider, monkeypatch):

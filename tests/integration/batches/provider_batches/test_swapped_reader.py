@@ -15,7 +15,7 @@ def test_rows_at_a_provider_are_not_bought_again(openai, monkeypatch, added):
     swap_pdf_reader(monkeypatch, "old")
     with pytest.raises(wsaios.BatchStopped):
         wsaios.map("in", no_wait=True, **options)
-    swap_pdf_reader(monkeypatch, "new")
+    swap_pdf_reader(monkeypatch, "new", is_fix=not added)
     write_pdfs(*added)
     openai.finish()
     assert [row["result"] for row in wsaios.map("in", **options)[:2]] == ["OLD A", "OLD B"]

@@ -255,21 +255,7 @@ def letters(service):
     return words
 
 
-def test_a_new_run_does_not_ask_again_only_for_headers(service, letters):
-    Path("in/c.docx").write_bytes(letter("new"))
-    assert "keeps its earlier texts for 2 documents" in run(*letters, "--detach")
-    assert "resuming unfinished" in run(*letters)
-    assert "'a.docx', 'b.html'; --reread" in run(*letters)
-    assert sorted(service.prompts) == ["on Mill\n\nnew"]
-    run("flow.json", "--input-file", "tickets=in/a.docx", "--fresh")
-    assert r"ON MILL\n\nOLD" in run(*letters)
-    assert "40 WATTS" in run(*letters, "--reread")
-    assert len(service.prompts) == 3
-
-
-@pytest.mark.parametrize("change", [{"reuse": False}, {"reuse": True, "prompt": "about {text}"}])
-def test_a_run_that_asks_again_anyway_sends_the_headers(letters, change):
-    define(ASK | change)
+def test_a_new_run_gets_the_texts_of_a_fixed_reader(letters):
     assert r"MILL\n\nOLD" in run(*letters)
 
 

@@ -95,7 +95,23 @@ def test_a_field_that_no_page_refers_to_is_read():
 )
 def test_pages_without_readable_text_are_named(pages, unread):
     document = read("a.pdf", drawn_pdf(typed("Cover"), *pages))
-    assert (document.unread, document.is_scan, document.failure) == (unread, bool(unread), "")
+    assert (document.unread, document.is_scan) == (unread, bool(unread))
+
+
+@pytest.mark.parametrize(
+    "pages, failure",
+    [
+        ((SCAN,), ""),
+        ((SCAN, SCAN, typed("Typed")), ""),
+        ((SCAN, SCAN), "scanned, so its text would lack 2 of 3 pages"),
+        ((SCAN, SCAN + typed("Stamp"), "", ""), "scanned, so its text would lack 2 of 5 pages"),
+        ((SCAN, typed("/g40/g81/g3/g12/g77")), "scanned or garbled, so its text would lack 2 of 3 pages"),
+    ],
+)
+def test_a_pdf_with_more_scanned_pages_than_readable_ones_fails(pages, failure):
+    document = read("a.pdf", drawn_pdf(typed("Cover"), *pages))
+    assert document.failure.removeprefix("most of the PDF is ") == failure
+    assert document.text.startswith("Cover")
 
 
 def test_a_form_that_only_a_viewer_lays_out_is_named():

@@ -1,7 +1,7 @@
-"""What the rule for earlier texts needs to know about one kind of input, and how earlier batches are read."""
+"""Read the ledger's batches and their stored rows."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from collections.abc import AsyncIterator
+from typing import Any, Final
 
 import msgspec
 
@@ -14,35 +14,8 @@ from wsaios.scheduler.requests import BatchRowsOf, ListBatches
 from wsaios.scheduler.service.batches.batch_runs import MAX_BATCHES
 from wsaios.tables.formats.header import folded
 
-Text = TypeVar("Text")
-"""What a row was given: a document, or some cells."""
-MAX_SEARCHED_BATCHES: Final = 100
-"""How many batches are searched for each version of the readers, and for each step of a workflow."""
 _PAGE_ROWS: Final = 1000
 _PAGE_BATCHES: Final = 200
-
-
-class Candidates(NamedTuple, Generic[Text]):
-    """Earlier texts by row number, with None for one that equals today's.
-
-    `is_certain` says that the plan's handler has had these texts, so that no answer to them needs to be looked up.
-    """
-
-    texts: Mapping[int, Text | None]
-    is_certain: bool = False
-
-
-class History(Protocol[Text]):
-    """The earlier texts of a plan's rows."""
-
-    def use(self, texts: Mapping[int, Text]) -> None:
-        """Give these rows an earlier text, and all others today's."""
-
-    async def differences(self, batch: BatchView) -> Mapping[int, Text]:
-        """Return the texts that are not today's in a batch of the same command. The plan must have today's."""
-
-    def candidates(self, batches: Sequence[BatchView], undecided: set[int]) -> AsyncIterator[Candidates[Text]]:
-        """Yield the texts that these batches may have, newest first. The caller removes rows from `undecided`."""
 
 
 async def sealed_batches(ask: Ask, handler: str = "", *, tenant: str = "") -> AsyncIterator[BatchView]:

@@ -41,6 +41,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.tasks.task import MODEL
 from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.files.file_set import FileSet
+from wsaios.tables.files.texts import find_nothing
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.output.nested import Part
 from wsaios.tables.progress import ReadingProgress
@@ -180,10 +181,10 @@ def _selection(callee: Callee, opened: OpenedInput) -> RowSelection:
 def _load(request: BatchRequest, table: InputTable, progress: ReadingProgress, given: Supplied) -> None:
     """Parse the input's documents or workbooks. Raises `InvalidInput` if `reread` cannot apply to the input."""
     is_pandas = isinstance(given.rows, InputRows) and given.rows.widens_integers
-    if request.reread and not is_pandas and table.kinds.isdisjoint({"documents", "xlsx"}):
-        raise no_effect("reread", "applies only to documents, workbooks and pandas frames")
+    if request.reread and not is_pandas and not isinstance(table, DocumentTable):
+        raise no_effect("reread", "applies only to documents and pandas frames")
     if isinstance(table, DocumentTable):
-        table.load(progress, request.limit, given.find_texts)
+        table.load(progress, request.limit, find_nothing if request.reread or request.fresh else given.find_texts)
     else:
         table.load(progress)
     if table.findings.local_dates:

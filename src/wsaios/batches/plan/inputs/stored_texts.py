@@ -1,7 +1,7 @@
 """Take the texts of documents from the ledger, and give it those that were parsed.
 
-A text that a row has is stored as a reference to that row. It has two keys. The one with the readers' version saves
-parsing the file again. The one with the id of its batch or run tells later readers which text that work was given.
+A text that a row has is stored as a reference to that row. It has two keys. The one with the reader's revision gives
+later commands the same text. The one with the id of its batch or run lets that work continue after the text changes.
 """
 
 import asyncio
@@ -85,7 +85,7 @@ class TextFinder:
 
 
 async def _page_of(ask: AskForTexts, keys: list[str]) -> list[StoredText | None]:
-    """Return no texts after a fault, which only costs the time of parsing the files again."""
+    """Return no texts after a fault, as from a ledger that has yet to be created. The files are then parsed."""
     with suppress(WsaiosError):
         return await ask(StoredTextsOf(keys))
     return []
@@ -120,8 +120,10 @@ async def store_texts(
 
     Without `with_unsent`, no text is passed on that the rows do not have. Without `with_digests`, the batch has
     recorded its files before. If it `has_parts`, its rows cannot stand for the texts, so those are stored whole.
+
+    Texts that were found move to a new batch, so that they outlast the earlier batches of a repeated job.
     """
-    texts = _to_store(table, numbers, with_unsent=with_unsent, has_parts=has_parts)
+    texts = _to_store(table, numbers, with_unsent=with_unsent, with_found=with_digests, has_parts=has_parts)
     if with_digests:
         texts = chain(_given_to_batch(table, numbers, encode(batch, "batch"), has_parts=has_parts), texts)
     await _send(texts, lambda page: ask(StoreTexts(batch, page)))
@@ -158,7 +160,7 @@ def _in_input(table: DocumentTable, run: str) -> Iterator[StoredText]:
     column = _text_column(table)
     readable = 0
     for number in range(1, len(table.texts.names) + 1):
-        document = table.reading_of(number)
+        document = table.document_of(number)
         row = 0
         if not document.failure:
             readable += 1
@@ -193,17 +195,19 @@ def _text_column(table: DocumentTable) -> str:
 
 
 def _to_store(
-    table: DocumentTable, numbers: Sequence[int], *, with_unsent: bool, has_parts: bool
+    table: DocumentTable, numbers: Sequence[int], *, with_unsent: bool, with_found: bool, has_parts: bool
 ) -> Iterator[StoredText]:
     texts = table.texts
     rows = {number - 1: row for row, number in enumerate(numbers, 1) if table.has_own_text(number)}
     column = _text_column(table)
-    keys = texts.unstored | {index: key for index, key in texts.copied.items() if index in rows}
+    moved = texts.found if with_found else texts.copied
+    keys = texts.unstored | {index: key for index, key in moved.items() if index in rows}
     for index, key in keys.items():
         document = texts.get(index)
         row = rows.get(index, 0) if not has_parts and _fits_cell(table, document) else 0
-        may_store_whole = with_unsent or (has_parts and index in rows)
-        if row or (may_store_whole and index in texts.unstored):
+        is_unstored = index in texts.unstored
+        is_sent_in_parts = has_parts and index in rows
+        if row or (is_unstored and with_unsent) or (is_sent_in_parts and (with_found or is_unstored)):
             texts.mark_stored(index, key, is_in_row=bool(row))
             yield _stored(key, document, row, column)
 
