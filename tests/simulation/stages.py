@@ -25,7 +25,7 @@ def check_queues(after: After, batch: Batch) -> None:
 def held_back(after: After, shard: Shard) -> bool:
     """Whether what becomes of the next row would find no place before the next handler."""
     batch = after.tables.batches.get(shard.batch)
-    queue = queue_after(dict(batch.meta), shard.handler) if batch is not None else None
+    queue = queue_after(dict(batch.meta), batch.handler, shard.handler) if batch is not None else None
     spec = after.spec(shard)
     if queue is None or queue.overflow != "wait" or spec is None:
         return False

@@ -1,7 +1,6 @@
 """Refuse a chain in which a stage cannot use the answers of the model before it."""
 
 from collections.abc import Mapping, Sequence
-from itertools import pairwise
 from typing import Any, Final
 
 import msgspec
@@ -13,6 +12,7 @@ from wsaios.definitions.rendering import RESULT
 from wsaios.definitions.template import path_from, template_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.tasks.stage import stage_names
 from wsaios.kernel.tasks.task import HandlerSpec, kind_of
 
 _TYPES: Final[dict[type, str]] = {str: "string", dict: "object", list: "array"}
@@ -38,35 +38,36 @@ class Chain:
     """Checks that each handler in `names` can accept the result of the previous one.
 
     Only the results of models can be checked, because what a function returns is not known. `prompts` has the templates
-    of later stages, by handler. The constructor runs the checks that do not depend on a row. A failed check raises
-    `InvalidInput`, which names `field` and says what to change.
+    of later stages, by `stage_names`. The constructor runs the checks that do not depend on a row. A failed check
+    raises `InvalidInput`, which names `field` and says what to change.
     """
 
     def __init__(self, field: str, names: Sequence[str], specs: Specs, prompts: Mapping[str, str]) -> None:
         self._field = field
-        self._prompts = prompts
         self._specs = specs
         self._names = names
         self._checked: object = ()
-        for name in prompts:
-            if (kind := kind_of(specs(name))) is not None and kind.only_whole_requests:
+        self._templates = [None, *map(prompts.get, stage_names(names[1:]))]
+        for name, template in zip(names, self._templates, strict=True):
+            if template and (kind := kind_of(specs(name))) is not None and kind.only_whole_requests:
                 raise InvalidInput(field, f"{name} is {kind.noun}, which takes a whole request and no template")
-        for before, after in pairwise(names[1:]):
-            self._check(before, after, {})
+        for position in range(2, len(names)):
+            self._check(position, {})
 
     def check_answer(self, arguments: Mapping[str, Any]) -> None:
         """Check the answer that the first handler gives to these arguments, which may have their own schema."""
         asked = [arguments.keys() == {"url", "body"}, arguments.get("schema", ...)]
         if len(self._names) > 1 and asked != self._checked:
-            self._check(self._names[0], self._names[1], arguments)
+            self._check(1, arguments)
             self._checked = asked
 
-    def _check(self, before: str, after: str, arguments: Mapping[str, Any]) -> None:
+    def _check(self, position: int, arguments: Mapping[str, Any]) -> None:
+        before, after = self._names[position - 1 : position + 1]
         what, forms = _answers(self._specs(before), arguments)
         if not forms:
             return
-        if after in self._prompts:
-            for placeholder in template_of(self._prompts[after]).columns:
+        if template := self._templates[position]:
+            for placeholder in template_of(template).columns:
                 path = path_from(RESULT, placeholder)
                 if path and not any(_has(form, path[0]) for form in forms):
                     reason = f"{before} answers with {what}, so {{{placeholder}}} in the prompt of {after} has no value"

@@ -130,7 +130,7 @@ def render_payload(
     """
     row, result = split_stored(stored)
     if result is not None:
-        template = definition.then_prompts.get(handler)
+        template = definition.then_prompt(handler, stored)
         if template is None:
             return b"[%b]" % result
         return msgspec.json.encode([render_stage(template, decode_row(row), msgspec.json.decode(result))])

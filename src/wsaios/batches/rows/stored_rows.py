@@ -9,12 +9,13 @@ import msgspec
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import RowSelection, entries
 from wsaios.batches.rows.stored_parts import SPLIT
+from wsaios.definitions.batch_definitions import templates_in_order
 from wsaios.definitions.batch_options import asking_except
 from wsaios.definitions.labels import is_multi_label
 from wsaios.definitions.rendering import ARGUMENTS, row_with_arguments, unreadable_row
 from wsaios.definitions.template import Template, template_of
 from wsaios.kernel.batches.batch_definition import BatchDefinition
-from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES, MODEL
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
 from wsaios.tables.formats.rows import Row
 
 _encode: Final = msgspec.json.Encoder().encode
@@ -30,7 +31,7 @@ def definition_options(selection: RowSelection, stages: Sequence[str] = ()) -> d
             options.pop("prompt", None)
             options["store_columns"] = True  # each row has its own messages, which no template can give
     if selection.then_prompts:
-        options["then_prompt"] = [selection.then_prompts.get(name, "") for name in stages if name.startswith(MODEL)]
+        options["then_prompt"] = templates_in_order(selection.then_prompts, stages)
     return options
 
 

@@ -79,7 +79,7 @@ def batch_fields(view: BatchView) -> Iterator[str]:
             ("cheap model", view.cascade and cascade_status(view.cascade)),
             *(("provider batch", str(batch)) for batch in view.provider_batches if batch.id),
             ("to go", view.rows - view.done),
-            *((f"then {queue.handler}", _stage_counts(queue)) for queue in view.then),
+            *_stage_lines(view),
             ("max cost", view.definition.max_cost),
             ("token budget", view.definition.token_budget),
             ("input", meta.get("input")),
@@ -99,6 +99,13 @@ def _row_count(view: BatchView) -> int | str:
     if split is None:
         return view.rows
     return f"{amount(view.rows, 'part')} of {amount(split.rows, 'row')}; the counts below are of parts"
+
+
+def _stage_lines(view: BatchView) -> Iterator[tuple[str, str]]:
+    seen = {view.handler}
+    for queue in view.then:
+        yield f"then {queue.handler}", "counted with its first stage" if queue.handler in seen else _stage_counts(queue)
+        seen.add(queue.handler)
 
 
 def _stage_counts(queue: Queue) -> str:

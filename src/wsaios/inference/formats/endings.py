@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Final
 
+from wsaios.kernel.models.cut_off import TOKEN_LIMIT_REASONS
 from wsaios.kernel.ports.model import ModelOutput
 
 
@@ -28,22 +29,19 @@ class Ending(IntEnum):
 
 
 _DIALECTS: Final = (
+    ("All", Ending.CUT_OFF, TOKEN_LIMIT_REASONS),
     ("OpenAI", Ending.WHOLE, ("stop", "completed")),
     ("OpenAI", Ending.TOOL_CALL, ("tool_calls", "function_call")),
-    ("OpenAI", Ending.CUT_OFF, ("length", "max_output_tokens")),
     ("OpenAI", Ending.REFUSED, ("content_filter",)),
     ("OpenAI", Ending.BROKEN_OFF, ("failed", "cancelled")),
     ("Anthropic", Ending.WHOLE, ("end_turn", "stop_sequence")),
     ("Anthropic", Ending.TOOL_CALL, ("tool_use",)),
-    ("Anthropic, Gemini", Ending.CUT_OFF, ("max_tokens",)),
-    ("Anthropic, GLM", Ending.CUT_OFF, ("model_context_window_exceeded",)),
     ("Anthropic", Ending.REFUSED, ("refusal",)),
     ("Anthropic", Ending.BROKEN_OFF, ("schema_enforcement_failed",)),
     ("DeepSeek", Ending.BROKEN_OFF, ("insufficient_system_resource",)),
     ("Gemini", Ending.REFUSED, ("safety", "recitation", "prohibited_content", "blocklist", "spii")),
     ("GLM", Ending.REFUSED, ("sensitive",)),
     ("GLM", Ending.BROKEN_OFF, ("network_error",)),
-    ("Mistral", Ending.CUT_OFF, ("model_length",)),
     ("OpenRouter", Ending.BROKEN_OFF, ("error",)),
     ("Text Generation Inference, Together", Ending.WHOLE, ("eos_token", "eos")),
     ("vLLM", Ending.BROKEN_OFF, ("abort", "repetition")),

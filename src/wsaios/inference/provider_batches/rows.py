@@ -38,7 +38,14 @@ from wsaios.inference.serving.calls import Answer
 from wsaios.inference.serving.estimates import estimate_input
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.meter import Meter
-from wsaios.inference.serving.results import checked_answer, result_of, with_float32_vector, with_thinking
+from wsaios.inference.serving.results import (
+    checked_answer,
+    is_text_without_limit,
+    result_of,
+    with_cut_off_mark,
+    with_float32_vector,
+    with_thinking,
+)
 from wsaios.inference.serving.structured import judged, may_refuse_format
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.costs.usage import Charge
@@ -84,6 +91,7 @@ class Reading(msgspec.Struct, frozen=True):
     added: list[str] = []
     forms: int = 0
     has_fields: bool = False
+    text_without_limit: bool = False
 
 
 class SentRow(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -142,6 +150,7 @@ def line_for(
         sorted(prepared.added),
         saved.forms,
         attempt.has_fields,
+        is_text_without_limit(given),
     )
     limit = 0 if path == _EMBEDDINGS else _answer_limit(request.get("body") or request["params"])
     # The model reads the schema too.
@@ -231,7 +240,8 @@ class AnswerReader:
             saved = Checkpoint(reading.asked + 1, final.messages[-2:], reading.response_format)
             reports = _again(row.ref, saved, "the answer does not fit the schema")
         else:
-            result = meter.metered(0, final, with_thinking(result_of(final), final))
+            marked = with_cut_off_mark(final) if reading.text_without_limit else final
+            result = meter.metered(0, marked, with_thinking(result_of(final), final))
             # A row that is replayed starts without a correction.
             reports = [ProgressReport(*row.ref, saved=b"{}")] if reading.asked else []
             reports.append(returned(attempt_of(row.ref), result, self._writer))

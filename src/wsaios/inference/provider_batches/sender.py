@@ -32,7 +32,7 @@ from wsaios.inference.provider_batches.online_check import online_refusal, reaso
 from wsaios.inference.provider_batches.queue_quota import QueueQuota, is_queue_full
 from wsaios.inference.provider_batches.rows import Line, line_for
 from wsaios.inference.serving.handler import ServedModel
-from wsaios.inference.serving.results import result_of, with_thinking
+from wsaios.inference.serving.results import is_text_without_limit, result_of, with_cut_off_mark, with_thinking
 from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.errors import InvalidInput, MissingExtra, ModelUnavailable, NotRunning
 from wsaios.kernel.ids import encode
@@ -205,7 +205,8 @@ class Sender:
         if model.cache is not None:
             keys, cached = await model.cache.look_up([given for _, given in inputs], self._tenant, fresh=self._fresh)
         for (attempt, given), key in zip(inputs, keys, strict=True):
-            if (answer := cached.get(key)) is not None:
+            if (stored := cached.get(key)) is not None:
+                answer = with_cut_off_mark(stored) if is_text_without_limit(given) else stored
                 result = Metered(with_thinking(result_of(answer), answer), None, answer.origin)
                 reports.append(returned(attempt, result, self._host.writer))
             elif key in self._cache_keys and not (attempt.saved or self._fresh):

@@ -1,22 +1,25 @@
 """Decide what becomes of a model's answer: a result, a failure, or another attempt. This holds for every backend."""
 
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
+from wsaios.definitions.model_inputs import TOKEN_LIMITS
 from wsaios.engines.invoke.outcomes import WithThinking
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.refusals import LESS_REASONING
 from wsaios.inference.serving.calls import Answer
+from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.codec.vectors import as_float32
+from wsaios.kernel.models.cut_off import quoted_answer
 from wsaios.kernel.models.thinking import split_thinking
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 
-_QUOTED_CHARS: Final = 1000
 _THINKING_CHARS: Final = 1 << 20
 _MAX_WARNINGS: Final = 10
+_A = TypeVar("_A", bound=Answer)
 
 
 class _Unusable(GiveUp):
@@ -51,7 +54,7 @@ def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, on
         return answer
     ending = ending_of(answer)
     if ending == Ending.BROKEN_OFF and not online:
-        return BrokenOffAnswer(f"the answer was broken off ({_reason(answer)}){_quoted(answer)}", answer)
+        return BrokenOffAnswer(f"the answer was broken off ({_reason(answer)}){quoted_answer(answer.value)}", answer)
     if given.request is not None or (online and not from_provider):
         return answer
     if isinstance(answer.value, str) and "think>" in answer.value:
@@ -65,11 +68,28 @@ def _problem(answer: ModelOutput, ending: Ending, *, needs_text: bool) -> str | 
     if answer.refusal:
         return f"the model refused to answer: {answer.refusal}"
     if ending == Ending.REFUSED:
-        return f"the provider's content filter stopped the answer ({_reason(answer)}){_quoted(answer)}"
+        return f"the provider's content filter stopped the answer ({_reason(answer)}){quoted_answer(answer.value)}"
     if needs_text and _is_blank(answer.value) and not (answer.tool_calls or answer.logprobs):
         hint = f"; raise the token limit{reasoning_hint(answer)}" if ending == Ending.CUT_OFF else ""
         return f"the answer contains no text ({_reason(answer)}){hint}"
     return None
+
+
+def is_text_without_limit(given: ModelInput) -> bool:
+    """Return whether an input asks for a plain text, and sets no token limit.
+
+    A schema decides itself whether an answer is whole, and the response to a whole request says how it ended.
+    """
+    limits = (given.params.get(name) for name in TOKEN_LIMITS)
+    has_limit = any(isinstance(limit, int | float) and limit > 0 for limit in limits)
+    return not has_limit and given.schema is None and given.request is None
+
+
+def with_cut_off_mark(answer: _A) -> _A | ModelOutput:
+    """Return the answer to an input that `is_text_without_limit`, with `Origin.cut_off` if that applies."""
+    if not isinstance(answer, ModelOutput) or ending_of(answer) != Ending.CUT_OFF:
+        return answer
+    return replace(answer, origin=replace(answer.origin or Origin(), cut_off=True))
 
 
 def with_float32_vector(given: ModelInput, answer: Answer) -> Answer:
@@ -112,11 +132,6 @@ def with_thinking(result: object, answer: Answer) -> object:
 
 def _reason(answer: ModelOutput) -> str:
     return f"finish reason: {answer.finish_reason or 'none'}"
-
-
-def _quoted(answer: ModelOutput) -> str:
-    """Return the start of a failed answer's text, as a line for its error."""
-    return f"\nAnswer: {answer.value:.{_QUOTED_CHARS}}" if isinstance(answer.value, str) and answer.value else ""
 
 
 def _is_blank(value: object) -> bool:

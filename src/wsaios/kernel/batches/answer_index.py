@@ -16,6 +16,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
             are 0 unless the count could be a context length.
         omits_fields: Whether a null in the answer does not come from the model, which left that field out.
         fallback: The model that gave it in place of the one that was asked, in degraded mode; otherwise empty.
+        cut_off: Whether it is a text that ends at a token limit which the request did not set.
     """
 
     endpoint: str = ""
@@ -27,6 +28,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
     prompt_bytes: int = 0
     omits_fields: bool = False
     fallback: str = ""
+    cut_off: bool = False
 
 
 class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):

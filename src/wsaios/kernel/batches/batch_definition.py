@@ -10,7 +10,7 @@ import msgspec
 from wsaios.kernel.costs.usage import Cap
 from wsaios.kernel.models.cascade import AGREEMENT, CONFIDENCE
 from wsaios.kernel.storage.batch_meta import Meta
-from wsaios.kernel.tasks.stage import queues
+from wsaios.kernel.tasks.stage import numbered_stage, queues
 from wsaios.kernel.tasks.task import MODEL, Batch
 
 STOPPED: Final = "BatchStopped"
@@ -49,7 +49,7 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         multi_label: Whether an answer is a list with any number of the labels, and not exactly one.
         examples: Sorted pairs of a prompt and its right label, as JSON. It is one text, because a definition is decoded
             for each call, and there may be thousands of pairs.
-        then_prompts: The templates of later stages, by handler. They see the row and the previous answer.
+        then_prompts: The templates of later stages, by `stage_names`. They see the row and the previous answer.
         id_column: The column that identifies each row.
         store_columns: Store the rows' columns, even if no other field needs them.
         embeds: Whether the first model computes vectors, as far as that was known at submission.
@@ -118,6 +118,11 @@ class BatchDefinition(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def cap(self) -> Cap | None:
         """Its cap on tokens and cost, or None if it has none."""
         return Cap.of(self.token_budget, self.max_cost)
+
+    def then_prompt(self, handler: str, stored: bytes) -> str | None:
+        """Return the template with which a stored row that has passed a stage calls `handler`, if there is one."""
+        numbered = numbered_stage(handler, stored.count(RESULT_SEPARATOR))
+        return self.then_prompts.get(handler) or self.then_prompts.get(numbered)
 
     def holds(self, handler: str) -> bool:
         """Return whether failures of this handler's provider hold and stop the batch."""

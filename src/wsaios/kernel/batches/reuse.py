@@ -18,6 +18,7 @@ DEFAULTS_SEPARATOR: Final = "@"
 ENDPOINT_SETS: Final = "answers.endpoints"
 """The fact component that has, for each model with several endpoints, its fingerprint and their ids."""
 _SERVING: Final = "serving:"
+_SUFFIX: Final = "\x1f"
 
 
 class Endpoint(msgspec.Struct, frozen=True, array_like=True):
@@ -114,7 +115,18 @@ class Calls(msgspec.Struct, frozen=True):
 
 def bound_handler(handler: str) -> str:
     """Return the `IndexEntry.handler` of a call's second entry, which is bound to the call's row."""
-    return f"{handler}\x1frow"
+    return f"{handler}{_SUFFIX}row"
+
+
+def entry_handler(handler: str, later_stages: Sequence[str]) -> str:
+    """Return the `IndexEntry.handler` of a row's stage. It differs for each stage of a model that has several."""
+    repeats = later_stages.count(handler)
+    return f"{handler}{_SUFFIX}{repeats}" if repeats else handler
+
+
+def handler_in(entry: IndexEntry) -> str:
+    """Return the handler of the model that an entry's request went to."""
+    return entry.handler.partition(_SUFFIX)[0]
 
 
 class LookUp(msgspec.Struct, frozen=True):
@@ -125,6 +137,7 @@ class LookUp(msgspec.Struct, frozen=True):
         expensive: With a cheap model, the spec of the other one.
         jobs: The tenant's open jobs at providers, by token, each with the endpoint that has it.
         sources: The batches whose answers it may take; None for all of the tenant.
+        later_stages: The handlers that follow the rows' stage, which is the same for all.
     """
 
     shard: Shard
@@ -136,6 +149,7 @@ class LookUp(msgspec.Struct, frozen=True):
     jobs: dict[str, Origin | None]
     sources: Sources | None = None
     calls: Calls | None = None
+    later_stages: tuple[str, ...] = ()
 
     @property
     def batch(self) -> int:
@@ -168,6 +182,12 @@ class FoundRow(msgspec.Struct, gc=False):
     bound_entry: IndexEntry | None = None
     other_entries: tuple[IndexEntry, ...] = ()
     replaces_truncated: bool = False
+
+    @property
+    def origin(self) -> Origin | None:
+        """The origin of the answer that was found."""
+        completion = None if self.source is None else self.source.completion
+        return None if completion is None else completion.origin
 
 
 def waits_for_jobs(*, provider_batch: bool, out: object, other_out: object) -> bool:

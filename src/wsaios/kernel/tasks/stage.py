@@ -1,5 +1,6 @@
 """Pipelines of handlers: each result is the argument of the next handler, which has a bounded queue."""
 
+from collections.abc import Sequence
 from typing import Any, Final, Literal, get_args
 
 import msgspec
@@ -18,6 +19,8 @@ class Stage(msgspec.Struct, frozen=True):
     The stage holds at most `buffer` rows of a batch, counting running rows but not paused ones. When it is full,
     `overflow` applies: ``"wait"`` holds back the previous handler, ``"reject"`` fails the new row, and
     ``"drop_oldest"`` cancels the oldest row that is waiting at this stage.
+
+    A model may have several stages. They count as one, with the queue of the first of them.
     """
 
     handler: str
@@ -76,13 +79,36 @@ def queues(meta: Meta) -> list[Queue]:
     return queued
 
 
-def queue_of(meta: Meta, handler: str) -> Queue | None:
-    """Return the queue that feeds `handler`, or None if it is the first handler."""
-    return next((queue for queue in queues(meta) if queue.handler == handler), None)
+def own_queues(meta: Meta, first: str) -> list[Queue]:
+    """Return the queues that count rows: one for each handler other than the batch's `first`, in order.
+
+    The rows of all stages of a model wait in one shard. If a later one had a queue, the model could wait for itself.
+    """
+    by_handler: dict[str, Queue] = {}
+    for queue in queues(meta):
+        if queue.handler != first:
+            by_handler.setdefault(queue.handler, queue)
+    return list(by_handler.values())
 
 
-def queue_after(meta: Meta, handler: str) -> Queue | None:
-    """Return the queue that receives the results of `handler`, or None if it is the last handler."""
-    chain = queues(meta)
+def queue_of(meta: Meta, first: str, handler: str) -> Queue | None:
+    """Return the queue that feeds `handler`, or None if it is the batch's `first` one."""
+    return None if handler == first else next((queue for queue in queues(meta) if queue.handler == handler), None)
+
+
+def queue_after(meta: Meta, first: str, handler: str) -> Queue | None:
+    """Return the queue that follows `handler` among `own_queues`, or None if it is the last handler."""
+    chain = own_queues(meta, first)
     index = next((index for index, queue in enumerate(chain, 1) if queue.handler == handler), 0)
     return chain[index] if index < len(chain) else None
+
+
+def numbered_stage(handler: str, position: int) -> str:
+    """Return the name that tells apart a stage of a model that has several. The first handler has the position 0."""
+    return f"{handler} (stage {position + 1})"
+
+
+def stage_names(later: Sequence[str]) -> list[str]:
+    """Return a distinct name for each of the handlers after the first, by which its template is stored."""
+    numbered = enumerate(later, 1)
+    return [numbered_stage(name, position) if later.count(name) > 1 else name for position, name in numbered]

@@ -137,9 +137,12 @@ def test_the_order_of_the_fields_in_a_configured_schema_counts(provider, tmp_pat
 
 async def test_a_failed_row_is_asked_again_and_a_cut_off_answer_stays_marked(scheduler, provider):
     provider.script = lambda request: error(400, "no") if "bad" in str(request.body) else chat("half", "length")
-    await finished(in_python(scheduler), (await scheduler.submit_many(HANDLER, prompts("bad", "long"))).id)
+    await finished(
+        in_python(scheduler),
+        (await scheduler.submit_many(HANDLER, prompts("bad", "long"), params={"max_tokens": 2})).id,
+    )
     provider.reset()
-    asked, reused = await scheduler.submit_many(HANDLER, prompts("bad", "long"), reuse=True)
+    asked, reused = await scheduler.submit_many(HANDLER, prompts("bad", "long"), params={"max_tokens": 2}, reuse=True)
     assert (await asked.result(), await reused.result(), provider.prompts) == ("BAD", "half", ["bad"])
     status = await reused.status()
     assert (status.truncated, status.finish_reason, status.usage.tokens) == (True, "length", 0)

@@ -269,7 +269,8 @@ def test_a_list_that_was_cut_off_gets_the_advice_to_split(provider, capsys):
 
 def test_a_part_that_was_cut_off_marks_its_row(provider):
     provider.script = lambda request: chat("half", "length") if "Line 29" in prompt_of(request) else None
-    assert [row["truncated"] for row in ask()] == [True, False, False]
+    assert [row["truncated"] for row in ask(params={"max_tokens": 2})] == [True, False, False]
+    assert "part 3 of 3: the answer was cut off" in ask()[0]["error"]
 
 
 def test_a_value_at_a_path_is_cut_and_each_part_has_the_other_values(provider):

@@ -19,8 +19,14 @@ PDF = "data:application/pdf;base64,JVBERi0="
 
 async def test_token_counts_and_finish_reasons_are_read_in_camel_case(gemini):
     gemini.script = lambda _: chat("cut o", "length")
-    _, usage, _ = await run(2)
+    _, usage, _ = await run(2, params={"max_tokens": 2})
     assert (usage.input_tokens, usage.output_tokens, usage.truncated, usage.estimated) == (14, 4, 2, 0)
+
+
+async def test_an_answer_that_the_providers_own_limit_cuts_off_fails_its_row(gemini):
+    gemini.script = lambda _: chat("cut o", "length")
+    view, usage, _ = await run(2)
+    assert (view.ended, usage.calls, usage.truncated) == ({"failed": 2}, 2, 0)
 
 
 async def test_pdf_goes_into_the_file_as_an_image(gemini):

@@ -101,13 +101,13 @@ def test_the_price_list_serves_the_estimate_of_any_form_of_name(model):
 async def test_a_result_that_was_cut_off_is_marked_in_the_files_and_the_summary(service):
     Path("in.csv").write_text("prompt,truncated\nlong,a\nshort,b\n")
     service.script = lambda request: chat("L", "length") if "long" in str(request.body) else None
-    summary = await run()
+    summary = await run(params={"max_tokens": 2})
     assert "truncated: 1 result may be incomplete" in "".join(summary_lines(summary, plan().request))
     assert [json.loads(line) for line in Path("out.jsonl").read_text().splitlines()] == [
         {"id": 1, "result": "L", "truncated": True},
         {"id": 2, "result": "SHORT"},
     ]
-    await run(out="out.csv", keep_columns=True)
+    await run(out="out.csv", keep_columns=True, params={"max_tokens": 2})
     assert list(csv.reader(Path("out.csv").read_text(encoding="utf-8-sig").splitlines())) == [
         ["id", "result", "result_truncated", "prompt", "truncated"],
         ["1", "L", "true", "long", "a"],

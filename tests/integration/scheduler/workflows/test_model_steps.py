@@ -88,7 +88,7 @@ async def test_a_step_without_foreach_takes_labels_and_fields(scheduler, service
 
 
 async def test_the_notes_cover_batches_tasks_and_child_runs(scheduler, service):
-    service.script = lambda _: chat("Once upon", "length")
+    service.script = lambda _: chat("Once upon", "unheard_of")
     await scheduler.publish(flow(ASK, "inner"))
     rows = {"id": "rows", "model": "chat", "foreach": "['tea', ' ']", "prompt": "On {item}"}
     run = await scheduler.run_workflow({"name": "night", "steps": [rows, CHILD | {"foreach": "[1, 2, 3]"}]})

@@ -164,7 +164,8 @@ async def test_a_result_that_the_next_cannot_take_fails_at_once_and_says_why(sch
     [
         (["both", "both"], "both appears twice"),
         (["add"], "add appears twice; register the function"),
-        (["model/chat", "model/chat"], "model/chat appears twice; declare the model"),
+        (["model/chat", Stage("model/chat", overflow="reject")], "has no buffer or overflow of its own"),
+        (["model/chat", Stage("model/chat", buffer=3)], "has no buffer or overflow of its own"),
         ([Stage("both", buffer=0)], r"then\[0\].buffer: must be an integer from 1"),
         ([Stage("both", overflow="drop-oldest")], r"then\[0\].overflow: must be one of wait, reject, drop_oldest"),  # type: ignore[arg-type]  # as a typo is
         ([{"handler": "both", "overflow": "spill"}], r"then\[0\]: must be a handler name or a Stage"),

@@ -749,7 +749,7 @@ def test_the_batches_at_the_provider_are_listed(page, key, provider, tmp_path):
 
 
 def test_images_are_attached_and_answers_that_were_cut_off_can_be_listed(page, key, provider, tmp_path):
-    provider.script = lambda request: chat("A cat", "length" if "image/gif" in json.dumps(request.body) else "stop")
+    provider.script = lambda request: chat("A cat", "new" if "image/gif" in json.dumps(request.body) else "stop")
     images = {"猫.png": b"\x89PNG\r\n\x1a\n", "b.gif": b"GIF89a"}
     for name, content in (images | {"in.csv": "\n".join(["photo", *images]).encode()}).items():
         (tmp_path / name).write_bytes(content)

@@ -76,7 +76,7 @@ def _with_handlers(
     handler, required, accepted = add_callee(request, registry, folder, given, whole_requests=lines is not None)
     prompts = _prompts(request, models, lines)
     stages_of(request.callee, request.stored_stages or ())
-    for stage in request.then:
+    for stage in list(dict.fromkeys(request.stages))[1:]:
         add_stage(stage, request, registry, folder, given)
     then_prompts = stage_prompts(request.then_prompt or (), request.then)
     if request.then:

@@ -83,7 +83,7 @@ class RowPacing:
         if batch is None or (self._expected is None and "started_work" not in batch.meta):
             return MANY
         head = window.head()
-        queue = queue_of(batch.meta, shard.handler)
+        queue = queue_of(batch.meta, batch.handler, shard.handler)
         # Rows that would expire, or overflow the queue of their stage, must not be lost because they were held.
         if head is None or head.expires_us is not None or (queue is not None and queue.overflow != "wait"):
             return MANY

@@ -35,7 +35,8 @@ class Stages:
         )
         template.concurrency_key = self._next_concurrency_key(previous_shard, handler)
         shard = table.shard(template, previous_shard.batch)
-        queue = queue_of(table.batches[shard.batch].meta, handler) if shard.batch else None
+        batch = table.batches.get(shard.batch)
+        queue = None if batch is None else queue_of(batch.meta, batch.handler, handler)
         advanced = table.pass_on(task, shard, result)
         if queue is None or queue.overflow == "wait" or queue.taken <= queue.buffer:
             table.executor.offer(advanced, shard)

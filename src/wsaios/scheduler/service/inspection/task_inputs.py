@@ -44,7 +44,7 @@ def rendered_json(definition: BatchDefinition, stored: bytes, handler: str, spec
     with suppress(InvalidInput):  # the task's failure says why it has no request
         if result is None:
             return msgspec.json.encode(render_row(definition, decode_row(row), handler, spec))
-        if (template := definition.then_prompts.get(handler)) is not None:
+        if (template := definition.then_prompt(handler, stored)) is not None:
             name = (kind_of(spec) or LANGUAGE_MODEL).input_name
             return msgspec.json.encode({name: render_stage(template, decode_row(row), msgspec.json.decode(result))})
     return NOT_KEPT if result is None else b'{"previous_result":%b}' % result

@@ -5,6 +5,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from wsaios.definitions.batch_definitions import templates_in_order
 from wsaios.definitions.batch_options import CHANGEABLE, asking_except
 from wsaios.definitions.credentials import has_hidden
 from wsaios.definitions.examples import decode_examples
@@ -121,7 +122,7 @@ def _full_run(batch: BatchView, asked: BatchDefinition, meta: _UploadMeta) -> di
     if stages := [stage.handler for stage in batch.then]:
         options["then"] = stages
     if asked.then_prompts:
-        options["then_prompt"] = [asked.then_prompts.get(name) for name in stages if name.startswith(MODEL)]
+        options["then_prompt"] = templates_in_order(asked.then_prompts, stages)
     given = msgspec.to_builtins(meta.reading) | {"limit": meta.limit, "expect": meta.expect and meta.expect.column}
     form: dict[str, str | list[str]] = {name: str(value) for name, value in given.items() if value is not None}
     if meta.expect is not None and meta.expect.others:
