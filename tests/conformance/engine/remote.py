@@ -61,14 +61,14 @@ async def no_load():
     return Load()
 
 
-def engine_without_scheduler(lane, config, transport, ownership=None, **options):
+def engine_without_scheduler(lane, config, transport, leadership=None, **options):
     """Return a `RemoteEngine` that tells nobody about its workers."""
-    ownership = ownership or Leadership(secrets.token_hex(8))
+    leadership = leadership or Leadership(secrets.token_hex(8))
     return RemoteEngine(
         lane,
         config,
         transport,
-        ownership=lambda: ownership,
+        leadership=lambda: leadership,
         dispatcher=lambda: None,
         on_supply=lambda _: None,
         on_joined=lambda *_: None,

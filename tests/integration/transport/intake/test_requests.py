@@ -95,7 +95,7 @@ async def test_a_question_has_a_number_of_its_own_after_a_crash_of_the_server(
 async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
     url: str, client: AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    answer, owner = IntakeServer._answer, CompletionListener.owner  # noqa: SLF001  # where the answer is on its way
+    answer, owner = IntakeServer._answer, CompletionListener.leader  # noqa: SLF001  # where the answer is on its way
     lost: list[str] = []
     heard = asyncio.Event()
 
@@ -117,7 +117,7 @@ async def test_an_event_whose_answer_was_lost_with_the_session_happens_once(
         heard.set()
 
     monkeypatch.setattr(IntakeServer, "_answer", silent)
-    monkeypatch.setattr(CompletionListener, "owner", away)
+    monkeypatch.setattr(CompletionListener, "leader", away)
     async with Scheduler(url) as scheduler:
         scheduler.add_handler("hear", hear)
         await client.triggers.on_event("e", "hear", name="t")

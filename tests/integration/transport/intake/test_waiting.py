@@ -170,7 +170,7 @@ async def test_an_outage_that_was_seen_long_ago_shortens_no_wait(
     await killed(owner, url)
     heard = CompletionListener(url, Waiters(), retry_s=10)
     try:
-        assert await heard.owner() is None
+        assert await heard.leader() is None
         now_s = 1000.0
         async with heard.abandoned() as nobody:
             for now_s, over in ((1009.0, False), (1011.0, True)):

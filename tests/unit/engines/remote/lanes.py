@@ -47,9 +47,9 @@ class Lane:
             raise
         return n
 
-    async def owner(self, ownership, *, commits=True, config=None, joins=True, prefetches=False):
+    async def owner(self, leadership, *, commits=True, config=None, joins=True, prefetches=False):
         """Start an owner, which displaces the previous one as a listener. Its reports are in `reports`."""
-        engine = engine_without_scheduler("lane", config or self.config, self, ownership)
+        engine = engine_without_scheduler("lane", config or self.config, self, leadership)
         engine.reports = []
         engine.prefetches = prefetches
         self.owners.append(engine)
