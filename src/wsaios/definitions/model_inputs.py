@@ -1,5 +1,6 @@
 """Validate the arguments of a model task, and turn them into the model's input."""
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -11,6 +12,7 @@ from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.models.model_kinds import ModelKind
 from wsaios.kernel.ports.model import ModelInput
+from wsaios.kernel.storage.blobs import names_in, size_of
 
 TOKEN_LIMITS: Final = ("max_tokens", "max_completion_tokens")
 GENERATION_ARGUMENTS: Final = ("prompt", "messages", "system", "params", "schema")
@@ -21,6 +23,7 @@ _SHAREGPT_ROLES: Final = {
     **dict.fromkeys(("human", "user"), "user"),
     **dict.fromkeys(("gpt", "assistant", "chatgpt", "bing", "bard", "model"), "assistant"),
 }
+_ATTACHMENT_DATA: Final = re.compile(rb';base64,[^"]*')
 _ASCII_PER_TOKEN: Final = 4
 _TOKENS_PER_MESSAGE: Final = 4
 
@@ -198,6 +201,13 @@ def check_params(field: str, params: object) -> dict[str, Any]:
 def estimate_tokens(given: ModelInput) -> int:
     """Estimate an input's tokens without a tokenizer: those of its text, and 4 per message."""
     return estimate_text_tokens(given.text) + _TOKENS_PER_MESSAGE * len(given.messages)
+
+
+def estimate_arguments_tokens(payload: bytes) -> int:
+    """Estimate the tokens of a model's encoded arguments, including values stored apart, but not attachments."""
+    text = _ATTACHMENT_DATA.sub(b"", payload).decode(errors="ignore")
+    stored_bytes = sum(map(size_of, names_in(payload, attachments=False)))
+    return estimate_text_tokens(text) + stored_bytes // _ASCII_PER_TOKEN
 
 
 def estimate_text_tokens(text: str) -> int:

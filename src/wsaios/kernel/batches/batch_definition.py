@@ -201,6 +201,12 @@ def put_definition(meta: Meta, definition: BatchDefinition) -> None:
         meta["definition"] = msgspec.to_builtins(definition)
 
 
+def require_prices(meta: Meta) -> None:
+    """Record that no model without a price may be called under a batch's new `max_cost`, if it has one."""
+    if meta.get("definition", {}).get("max_cost") is not None:
+        meta["needs_prices"] = True
+
+
 def note_outage_timeout(meta: Meta, options: Mapping[str, Any]) -> None:
     """Record if these options give an outage timeout to a batch whose functions can call models.
 

@@ -91,6 +91,7 @@ class Terms(msgspec.Struct, omit_defaults=True):
         stop: The same in a sentence.
         started_work: One of its steps has started other work.
         needs_prices: No model without a price may be called under its `max_cost`. That holds for every run anyway.
+            Only a cap that an earlier release stored can lack it.
         command: What the command that started it has asked for.
         unattended: A command or a trigger has started it, so its model steps wait out short outages.
     """

@@ -185,14 +185,3 @@ async def test_costs_from_before_a_change_of_currency_are_shown_apart(service):
     await usage_of(base_url=service.url, price={"input": 1000, "currency": "USD"})
     shown = await asyncio.to_thread(CliRunner().invoke, app, ["usage", "--ledger", LEDGER])
     assert "0.007 USD and 0.014 in your own currency" in shown.output
-
-
-async def test_a_cost_quota_names_each_model_that_it_cannot_limit(service, capfd):
-    models = f'[models.free]\nbase_url = "{service.url}"\n[models.paid]\nprice = {{input = 1}}\n'
-    await asyncio.to_thread(Path("wsaios.toml").write_text, models + '[access.quotas."*"]\ncost = 5\n')
-    async with Scheduler(LEDGER) as scheduler:
-        at_start = capfd.readouterr().err
-        scheduler.add_model("later", base_url=service.url)
-        later = capfd.readouterr().err
-    assert ("has no price" in at_start, "free" in at_start, "paid" in at_start) == (True, True, False)
-    assert ("later" in later, "free" in later) == (True, False)

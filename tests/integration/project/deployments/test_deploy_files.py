@@ -201,7 +201,7 @@ def test_the_image_copies_files_and_installs_extras_that_exist():
     [extras] = dockerfile("ARG")
     declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     assert set(extras.removeprefix("EXTRAS=").split(",")) <= set(declared)
-    assert "prices" in extras.split(","), "without it, no cost quota limits a hosted model"
+    assert "prices" in extras.split(","), "without it, a hosted model cannot run under a cost quota"
 
 
 async def test_a_workers_probes_answer_on_its_metrics_port(pods, services):

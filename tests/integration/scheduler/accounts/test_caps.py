@@ -128,32 +128,21 @@ async def test_a_run_with_a_cap_calls_no_model_without_a_price(scheduler, servic
     assert not service.requests
 
 
-@pytest.mark.parametrize("kind", ["durable", "task", "batch", "goal", "tokens"])
-async def test_a_model_without_a_price_is_called_below_these_caps_with_one_warning(scheduler, service, kind, capfd):
-    answers = asyncio.Queue()
-
+async def test_a_cap_on_tokens_needs_no_price(scheduler, service):
     @scheduler.handler()
     async def asks(context: Context):
-        for step in "ab":
-            if kind == "durable":
-                answers.put_nowait(await context.call(step, "model/unpriced", {"prompt": "hello"}))
-            else:
-                answers.put_nowait(await (await scheduler.submit("model/unpriced", {"prompt": "hello"})).result())
+        return await context.call("ask", "model/unpriced", {"prompt": "hello"})
 
     scheduler.add_model("unpriced", base_url=service.url)
-    if kind in {"durable", "task"}:
-        await scheduler.submit("asks", max_cost=5)
-    elif kind == "goal":
-        scheduler.goals.add("ask", budget={"cost": 5}, strategies=[{"actions": ["asks"]}])
-    else:
-        await scheduler.submit_many("asks", [{}], **{"max_cost" if kind == "batch" else "token_budget": 500})
-    assert [await asyncio.wait_for(answers.get(), LIMIT_S) for _ in "ab"] == ["HELLO", "HELLO"]
-    warnings = [line for line in capfd.readouterr().err.splitlines() if "cannot count a model" in line]
-    assert ["unpriced" in line for line in warnings] == ([] if kind == "tokens" else [True])
+    batch = await scheduler.submit_many("asks", [{}], token_budget=500)
+    assert (await batch.wait(LIMIT_S)).ended == {"succeeded": 1}
 
 
-@pytest.mark.parametrize("kind", ["task without a context", "run", "triggered task", "triggered batch"])
-async def test_no_model_without_a_price_is_called_below_the_other_caps(scheduler, service, kind):
+@pytest.mark.parametrize(
+    "kind",
+    ["task", "task without a context", "batch", "goal", "quota", "run", "triggered task", "triggered batch"],
+)
+async def test_no_model_without_a_price_is_called_under_a_cap_on_cost(scheduler, service, kind):
     outcomes = asyncio.Queue()
 
     @scheduler.handler()
@@ -166,8 +155,15 @@ async def test_no_model_without_a_price_is_called_below_the_other_caps(scheduler
         await plain()
 
     scheduler.add_model("unpriced", base_url=service.url)
-    if kind == "task without a context":
-        await scheduler.submit("plain", max_cost=5)
+    if kind.startswith("task"):
+        await scheduler.submit("asks" if kind == "task" else "plain", max_cost=5)
+    elif kind == "batch":
+        await scheduler.submit_many("asks", [{}], max_cost=5)
+    elif kind == "goal":
+        scheduler.goals.add("ask", budget={"cost": 5}, strategies=[{"actions": ["asks"]}])
+    elif kind == "quota":
+        await scheduler.set_quota("acme", cost=5)
+        await scheduler.submit("asks", tenant="acme")
     elif kind == "run":
         await scheduler.run_workflow({"name": "job", "steps": [{"id": "a", "handler": "asks"}]}, max_cost=5)
     else:

@@ -35,6 +35,10 @@ class GoalBudgets:
         cap = None if budget is None else Cap.of(budget.tokens, budget.cost)
         return cap, Spend(tokens=progress.tokens, nanocost=round(progress.cost * BILLION))
 
+    def needs_prices(self, goal: str) -> bool:
+        """Return whether a model without a price must not be called under a goal's budget."""
+        return goal not in self.progress or self.progress[goal].needs_prices
+
     def charge(self, account: str, spend: Spend) -> None:
         """Add usage to a goal, or to a cycle unless that has already been recorded."""
         goal = account.partition(".")[0]

@@ -86,8 +86,6 @@ class Launcher:
             return self._record_rejected(start, error, trigger_name), str(error)
         self._admission.submit(Submit(None, [new], client_token=f"trigger {occurrence.key}"))
         task = self._table.tasks[new.id]
-        if new.max_cost is not None:
-            self._table.lineages.open_account(task, new.max_cost, needs_prices=True)
         # Name the trigger in the first entry of the task's history.
         history = task.body.history
         state, at_us, fence, reason = history[0]

@@ -22,7 +22,7 @@ async def waiting_for_quotas(core: Core, reads: AsyncReads, now_us: int, tenant:
         return {}
     shard_ids: dict[str, list[int]] = defaultdict(list)
     for window in core.executor.windows.values():
-        if (len(window) or not window.complete) and caps.meters(window.shard.tenant, window.shard.handler):
+        if (len(window) or not window.complete) and caps.meters(window.shard.handler):
             shard_ids[window.shard.tenant].append(window.shard.id)
     waiting = dict.fromkeys(quotas, 0)
     for spent in quotas:
@@ -41,7 +41,7 @@ def awaited_quota(core: Core, tenant: str, task: Task, now_us: int) -> str:
     windows = [
         window
         for window in core.executor.windows.values()
-        if window.shard.tenant == tenant and window.head() is not None and caps.meters(tenant, window.shard.handler)
+        if window.shard.tenant == tenant and window.head() is not None and caps.meters(window.shard.handler)
     ]
     held_handlers = {window.shard.handler for window in windows}
     if held_handlers.intersection(called_handlers(core, task)) or _has_started_any(core, task, windows):

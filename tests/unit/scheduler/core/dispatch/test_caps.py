@@ -300,3 +300,36 @@ def test_estimated_usage_lets_more_rows_start_only_if_its_call_succeeded(verdict
     spend = Spend(1, tokens=10, estimated=1)
     job.step(Reported(None, [Ended(attempt.task, attempt.fence, verdict, b"1", spend=spend)]))
     assert len(job.works) == running
+
+
+def test_a_handler_that_has_reported_usage_is_metered_for_other_tenants_after_a_restart():
+    job = Paying(0, handler="ask")
+    submit_calls(job, 1, "known", "ask")
+    job.pay()
+    job.restart()
+    job.step(SetQuotas({"*": Cap(300)}))
+    submit_calls(job, 50, "new", "ask")
+    job.pay()
+    assert job.bill.calls == 1 + 3
+
+
+@pytest.mark.parametrize(
+    "quota, free, runs",
+    [(Cap(nanocost=10**9), False, False), (Cap(nanocost=10**9), True, True), (Cap(tokens=10**6), False, True)],
+)
+def test_a_quota_on_cost_fails_the_calls_of_a_model_without_a_price(quota, free, runs):
+    job = Paying(0)
+    job.step(SetQuotas({"*": quota}), HandlerRegistered(HandlerSpec(MODEL, "default", unpriced=True, free=free)))
+    submit_calls(job, 3)
+    online(job, 1)
+    job.add(4, NewTask(MODEL, b""))
+    job.pay()
+    assert (job.bill.calls, job.ended) == ((8, {"succeeded": 8}) if runs else (0, {"failed": 8}))
+
+
+def test_a_capped_batch_sends_nothing_more_to_a_model_that_turns_out_to_have_no_price():
+    job = Paying(20, max_cost=100)
+    job.step(HandlerRegistered(HandlerSpec(MODEL, "default", unpriced=True)))
+    job.pay()
+    assert (job.stop.reason, job.bill.calls) == ("uncounted", FIRST_CALLS)
+    assert "has no price" in job.stop.message

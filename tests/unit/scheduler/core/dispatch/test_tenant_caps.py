@@ -5,7 +5,7 @@ import pytest
 from tests.unit.scheduler.core.dispatch.customers import Customers
 from tests.unit.scheduler.core.dispatch.model_job import MODEL
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.costs.usage import BILLION, DAY_US, Cap, Spend
+from wsaios.kernel.costs.usage import BILLION, DAY_US, Cap
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import StoreQuota, Submit
 from wsaios.kernel.tasks.task import HandlerSpec, LaneSpec, NewTask
@@ -129,19 +129,6 @@ def test_a_lowered_quota_is_spent_at_once_and_a_client_alone_can_raise_it():
     customers.restart()
     customers.call(5)
     assert customers.answered == {"acme": 3}
-
-
-def test_a_model_that_a_cost_quota_cannot_limit_is_named_once():
-    customers = Customers()
-    customers.set_quota(cost=1)
-    customers.set_quota("globex", tokens=1000)
-    customers.call(1)
-    customers.spend = Spend(1, 100, 0, 100, unpriced=1)
-    customers.call(1, "globex")
-    assert customers.logged("no price") == []
-    customers.set_quota(cost=2)
-    customers.call(3)
-    assert [fields["model"] for fields in customers.logged("no price")] == ["chat"]
 
 
 def test_only_a_tenants_own_running_calls_reserve_its_quota_also_after_a_rebuild():

@@ -43,6 +43,9 @@ class GoalAccounts(Protocol):
     def budget_of(self, goal: str) -> tuple[Cap | None, Spend]:
         """Return a goal's cap and usage."""
 
+    def needs_prices(self, goal: str) -> bool:
+        """Return whether a model without a price must not be called under a goal's budget."""
+
     def charge(self, account: str, spend: Spend) -> None:
         """Add usage to a goal or to one of its cycles."""
 
@@ -121,7 +124,12 @@ class Book:
 
     def needs_prices(self, name: str) -> bool:
         """Return whether a model without a price must not be called under the cap on cost of a loaded account."""
-        return kind_of(name) == "run" or name in self._needing_prices
+        kind = kind_of(name)
+        if kind == "goal":
+            return self._goals is not None and self._goals.needs_prices(name)
+        if kind == "batch" and (batch := self._table.batches.get(decode(name, "batch"))) is not None:
+            return "needs_prices" in batch.meta
+        return kind == "run" or name in self._needing_prices
 
     def forget(self, name: str) -> None:
         """Remove an account from memory, so that its cap and usage are loaded again when they are needed."""

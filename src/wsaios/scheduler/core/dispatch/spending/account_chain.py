@@ -4,6 +4,7 @@ The accounts *above* a task are those of the tasks, batches, runs and goals that
 """
 
 from collections import Counter
+from functools import partial
 from typing import Final, NamedTuple, Protocol
 
 from wsaios.kernel.batches.batch_definition import CAP_ABOVE, Stop
@@ -14,11 +15,18 @@ from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.parked import Parked
-from wsaios.kernel.tasks.task import COMMAND_HANDLER, MODEL, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
+from wsaios.kernel.tasks.task import COMMAND_HANDLER, WORKFLOW_HANDLER, Failure, Flag, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.spending.account_book import Book, GoalAccounts
-from wsaios.scheduler.core.dispatch.spending.cap_account import CapAccount, reached_cap_reason
+from wsaios.scheduler.core.dispatch.spending.cap_account import (
+    Budget,
+    CapAccount,
+    InputSize,
+    Running,
+    reached_cap_reason,
+)
+from wsaios.scheduler.core.dispatch.spending.tenant_caps import TenantCaps
 from wsaios.scheduler.core.dispatch.stops import Stops
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_over
@@ -47,6 +55,7 @@ class Reached(NamedTuple):
     """An account whose cap lets no call start.
 
     Attributes:
+        account: Its name; empty for a tenant's quota.
         final: The cap cannot be raised, so the tasks below it fail instead of waiting.
         unpriced: The cap has room, but cannot count the calls of this model, which has no price.
     """
@@ -61,7 +70,8 @@ class AccountChain:
     """Lets a task start only while all accounts above it have room.
 
     The cap of an unfinished batch or run can be raised, so that work pauses at it, and the tasks below it wait. At any
-    other cap, such as that of a task, they fail.
+    other cap, such as that of a task, they fail. So do the calls of a model without a price, under any cap on cost,
+    including their tenant's quota.
 
     Attributes:
         waiting: The ids of the shards whose windows are parked for an account.
@@ -73,17 +83,18 @@ class AccountChain:
         table: TaskTable,
         stops: Stops,
         provider_rows: ProviderRows,
+        quotas: TenantCaps,
         runs: PausableRuns,
         goals: GoalAccounts | None,
     ) -> None:
         self._table = table
         self._stops = stops
         self._provider_rows = provider_rows
+        self._quotas = quotas
         self._runs = runs
         self._goals = goals
         self.waiting: set[int] = set()
         self._eviction_threshold = _MIN_LOADED_ACCOUNTS
-        self._warned: set[str] = set()
         self.book = Book(table, goals)
 
     def rows_allowed(self, window: ShardWindow, accounts: tuple[str, ...], most: int) -> int:
@@ -92,15 +103,34 @@ class AccountChain:
         capped = self._capped_accounts(accounts)
         if capped is None:
             most = 0
-        elif (reached_cap := self._reached_cap(shard.handler, capped)) is not None:
+        elif (reached_cap := self._obstacle(shard, capped)) is not None:
             most = self._rows_at_cap(window, reached_cap)
         elif self._may_spend(shard.handler):
-            self._warn_if_uncounted(shard.handler, capped)
+            spec = self._table.executor.handlers[shard.handler]
             for name, account, cap in capped:
-                most = min(most, self._rows_under_cap(name, account, cap, shard.handler))
+                most = min(most, self._budget_of(name, account, cap).rows_allowed(spec))
         if not most:
             self.waiting.add(shard.id)
         return most
+
+    def quota_needs_price(self, shard: Shard) -> bool:
+        """Return whether a shard calls a model without a price, although its tenant has a quota on cost."""
+        if not self.lacks_price(shard.handler):
+            return False
+        quota = self._quotas.of(shard.tenant)
+        return quota is not None and quota.nanocost is not None
+
+    def lacks_price(self, handler: str) -> bool:
+        """Return whether a handler is a model whose calls may cost money, but which has no price."""
+        spec = self._table.executor.handlers.get(handler)
+        return spec is not None and spec.unpriced and not spec.free
+
+    def budgets(self, shard: Shard) -> list[Budget]:
+        """Return the budget of each cap above a shard, unless its handler can spend nothing."""
+        accounts = self._table.lineages.accounts_of(shard)
+        if not (accounts and self._may_spend(shard.handler)):
+            return []
+        return [self._budget_of(name, account, cap) for name, account, cap in self._capped_accounts(accounts) or []]
 
     def left(self, shard: Shard) -> list[Cap] | None:
         """Return what is left of each cap above a shard, or None while an account is being loaded."""
@@ -110,14 +140,14 @@ class AccountChain:
         left = []
         for name, account, cap in capped:
             at_provider = self._provider_rows.reserved_below(name) or NOTHING
-            in_flight = account.reserved_by(self.running(name))
+            in_flight = account.reserved_by(Counter(self.running(name).values()))
             left.append(cap.minus((account.spent or NOTHING) + at_provider + in_flight))
         return left
 
-    def record(self, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
+    def record(self, names: list[str], handler: str, spend: Spend, size: InputSize, *, whole: bool) -> None:
         """Add a call's usage to those of these accounts that are in memory."""
         for name in filter(self.book.loaded.__contains__, names):
-            self.book.loaded[name].add(handler, spend, whole=whole)
+            self.book.loaded[name].add(handler, spend, size, whole=whole)
 
     def run(self) -> None:
         """Fail the tasks that no cap will let start, and let the others and the paused runs try again.
@@ -135,7 +165,7 @@ class AccountChain:
             if capped is None:
                 self.waiting.add(window.shard.id)
                 continue
-            if (reached_cap := self._reached_cap(window.shard.handler, capped)) is not None and reached_cap.final:
+            if (reached_cap := self._obstacle(window.shard, capped)) is not None and reached_cap.final:
                 self._fail(window, reached_cap)
             if window.parked is Parked.CAP:
                 table.executor.unpark(window)
@@ -154,13 +184,13 @@ class AccountChain:
         reached_cap = self._reached_cap(shard.handler, self._capped_accounts(loaded_accounts) or [])
         return None if reached_cap is None else reached_cap.reason
 
-    def running(self, name: str) -> Counter[str]:
-        """Count the running calls below an account, by handler.
+    def running(self, name: str) -> Running:
+        """Return the running calls below an account.
 
         A call that has started other work is left out. It must reserve nothing, or that work might never start.
         """
         table = self._table
-        counted = Counter[str]()
+        calls: Running = {}
         slots = table.executor.slots
         is_below = dict[int, bool]()  # by shard id
         for task_id, fence in slots:
@@ -173,8 +203,8 @@ class AccountChain:
                 is_own_row = bool(shard.batch) and encode(shard.batch, "batch") == name
                 is_below[shard.id] = is_own_row or name in table.lineages.accounts_of(shard)
             if is_below[shard.id] and not ((task := table.tasks.get(task_id)) and task.body.flags & Flag.STARTED_WORK):
-                counted[shard.handler] += 1
-        return counted
+                calls[task_id, fence] = shard.handler
+        return calls
 
     def _capped_accounts(self, accounts: tuple[str, ...]) -> list[tuple[str, CapAccount, Cap]] | None:
         """Return those of these accounts that have a cap, innermost first, or None while any is being loaded."""
@@ -182,6 +212,12 @@ class AccountChain:
         if any(account.spent is None for _, account, _ in loaded):
             return None
         return [(name, account, cap) for name, account, cap in loaded if cap is not None]
+
+    def _obstacle(self, shard: Shard, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
+        """Return the quota that cannot count a shard's calls, or else an account that stops them."""
+        if self.quota_needs_price(shard):
+            return _no_price(shard.handler, "", f"the quota of the tenant {shard.tenant!r}")
+        return self._reached_cap(shard.handler, capped)
 
     def _reached_cap(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
         """Return an account that stops the calls of this handler, or of any. A final one is preferred.
@@ -194,28 +230,13 @@ class AccountChain:
             if cap.reached(account.spent or NOTHING)
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
         ]
-        for name in filter(self.book.needs_prices, self._unable_to_count(handler, capped)):
-            why = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under the cap of {name}"
-            reached_caps.append(Reached(name, why, final=True, unpriced=True))
+        if handler is not None and self.lacks_price(handler):
+            reached_caps += [
+                _no_price(handler, name, f"the cap of {name}")
+                for name, _, cap in capped
+                if cap.nanocost is not None and self.book.needs_prices(name)
+            ]
         return max(reached_caps, key=lambda reached_cap: reached_cap.final, default=None)
-
-    def _unable_to_count(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> list[str]:
-        """Return the accounts with a cap on cost, if the handler is a model without a price."""
-        spec = self._table.executor.handlers.get(handler or "")
-        if spec is None or not spec.unpriced or spec.free:
-            return []
-        return [name for name, _, cap in capped if cap.nanocost is not None]
-
-    def _warn_if_uncounted(self, handler: str, capped: list[tuple[str, CapAccount, Cap]]) -> None:
-        """Warn, once for each model, that it is called under a cap that cannot count it."""
-        if handler not in self._warned and (accounts := self._unable_to_count(handler, capped)):
-            self._warned.add(handler)
-            self._table.warn(
-                "a cap on cost cannot count a model that has no price",
-                model=handler.removeprefix(MODEL),
-                cap=accounts[0],
-                reason="give it a price, or 0 if it is free",
-            )
 
     def _can_pause(self, name: str) -> bool:
         """Return whether an account is that of an unfinished batch or run, whose cap can still be raised."""
@@ -229,15 +250,9 @@ class AccountChain:
         spec = self._table.executor.handlers.get(handler)
         return handler not in {COMMAND_HANDLER, WORKFLOW_HANDLER} and (spec is None or spec.reports_usage)
 
-    def _rows_under_cap(self, name: str, account: CapAccount, cap: Cap, handler: str) -> int:
-        """Return how many rows of a handler fit under a cap, after what other calls and provider batches reserve."""
-        executor = self._table.executor
+    def _budget_of(self, name: str, account: CapAccount, cap: Cap) -> Budget:
         cap = cap.minus(self._provider_rows.reserved_below(name) or NOTHING)
-        # Counting the running calls takes a pass over all slots, which is needless far from the cap.
-        rows = account.rows_surely_allowed(cap, handler, executor.slots.attempts())
-        if rows >= executor.handlers[handler].batch_size:
-            return rows
-        return account.rows_allowed(cap, handler, self.running(name))
+        return Budget(account, cap, self._table.executor.slots.attempts(), partial(self.running, name))
 
     def _rows_at_cap(self, window: ShardWindow, reached_cap: Reached) -> int:
         """Act on a cap that has been reached. Return how many of a window's tasks may still start: 0 or 1."""
@@ -270,7 +285,7 @@ class AccountChain:
         """Fail a window's tasks at a cap that cannot be raised. For the rows of a batch, stop the batch instead."""
         table = self._table
         while (head := window.head()) is not None and not _is_begun_function(head):
-            if kind_of(reached_cap.account) == "goal" and not reached_cap.unpriced and self._goals is not None:
+            if not reached_cap.unpriced and kind_of(reached_cap.account) == "goal" and self._goals is not None:
                 self._goals.stop_at_budget(reached_cap.account, reached_cap.reason)
             if window.shard.batch:
                 self._stops.stop(table.batches[window.shard.batch], Stop(CAP_ABOVE, reached_cap.reason))
@@ -291,6 +306,11 @@ class AccountChain:
         for name in [name for name, account in self.book.loaded.items() if account.spent and name not in used]:
             self.book.forget(name)
         self._eviction_threshold = max(_MIN_LOADED_ACCOUNTS, 2 * len(self.book.loaded))
+
+
+def _no_price(handler: str, account: str, cap_in_words: str) -> Reached:
+    reason = f"{handler} has no price (give it one, or 0 if it is free), so it cannot run under {cap_in_words}"
+    return Reached(account, reason, final=True, unpriced=True)
 
 
 def _is_begun_function(task: Task) -> bool:

@@ -3,9 +3,10 @@
 At first no average usage is known, so only two rows run. Each answer then allows two more rows to run at a time.
 """
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Callable, Mapping
 from math import ceil
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -14,7 +15,7 @@ from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.costs.usage import BILLION, Cap, Spend, format_cost
 from wsaios.kernel.reports.views import amount
 from wsaios.kernel.tasks.limit import MANY
-from wsaios.kernel.tasks.task import MODEL
+from wsaios.kernel.tasks.task import HandlerSpec
 
 FIRST_CALLS: Final = 2
 """How many rows of a handler may run at once while their usage is unknown. Each measured row allows this many more."""
@@ -22,25 +23,46 @@ _RECENT_ROWS: Final = 50
 """The moving average of a handler's usage follows about this many rows."""
 _RAMP_UP_ROWS: Final = 1000
 """After this many rows of a handler, only the cap limits how many run at once."""
+_SIZE_MARGIN: Final = 2
+"""A prompt's size beyond the average counts this many times, since code and numbers have more tokens than words."""
+
+Running = dict[tuple[int, int], str]
+"""The handlers of running calls, by task id and fence."""
+
+
+class InputSize(NamedTuple):
+    """The estimated tokens of a model call's arguments, and their cost."""
+
+    tokens: int = 0
+    nanocost: int = 0
+
+    def most_beyond_average(self, calls: int) -> Spend:
+        """Return an upper bound of `CapAccount.beyond_average` for so many calls of up to this size."""
+        return Spend(tokens=_SIZE_MARGIN * calls * self.tokens, nanocost=_SIZE_MARGIN * calls * self.nanocost)
+
+
+NO_SIZE: Final = InputSize()
 
 
 class _Estimate(msgspec.Struct):
-    """The expected usage of one row of a handler, as a moving average. `rows` counts the rows measured so far."""
+    """The expected usage and `InputSize` of a handler's row, as moving averages. `rows` counts the measured rows."""
 
     rows: int = 0
     tokens: float = 0.0
     nanocost: float = 0.0
+    size_tokens: float = 0.0
+    size_nanocost: float = 0.0
 
 
 class CapAccount:
     """The usage of a batch or an account, or of a tenant in one period.
 
-    Each running row reserves the average usage of its handler's recent rows. A row may start while spent plus reserved
-    is below the cap, so with rows of equal size the cap is exceeded by less than one row.
+    Each running row reserves the average usage of its handler's recent rows, and a model call also what its prompt has
+    beyond their average size. A row may start while spent plus reserved is below the cap, so with answers of equal size
+    the cap is exceeded by less than one row.
 
     Attributes:
         spent: None until the ledger's totals have been loaded.
-        metered: The handlers that are known to report usage.
         uncounted: Set once it is known that the cap cannot be enforced. It is the reason for stopping the batch.
         silent_rows: How many rows have succeeded without reporting the unit that is capped, tokens or cost. None once a
             row has reported it.
@@ -50,16 +72,11 @@ class CapAccount:
     def __init__(self, until_us: int | None) -> None:
         self._estimates: dict[str, _Estimate] = {}
         self.spent: Spend | None = None
-        self.metered: set[str] = set()
         self.uncounted: Stop | None = None
         self.silent_rows: int | None = 0
         self.until_us = until_us
 
-    def meters(self, handler: str) -> bool:
-        """Return whether a handler is a model or has reported usage."""
-        return handler.startswith(MODEL) or handler in self.metered
-
-    def add(self, handler: str, spend: Spend, *, whole: bool = True) -> None:
+    def add(self, handler: str, spend: Spend, size: InputSize = NO_SIZE, *, whole: bool = True) -> None:
         """Add what one row has used to `spent`, and update the estimate for its handler.
 
         While `spent` is being loaded, it is left alone, because the ledger's totals will include this row.
@@ -68,7 +85,6 @@ class CapAccount:
         """
         if self.spent is not None:
             self.spent += spend
-        self.metered.add(handler)
         if not whole:
             return
         estimate = self._estimates.setdefault(handler, _Estimate())
@@ -76,6 +92,8 @@ class CapAccount:
         weight = 1 / min(estimate.rows, _RECENT_ROWS)
         estimate.tokens += (spend.tokens - estimate.tokens) * weight
         estimate.nanocost += (spend.nanocost - estimate.nanocost) * weight
+        estimate.size_tokens += (size.tokens - estimate.size_tokens) * weight
+        estimate.size_nanocost += (size.nanocost - estimate.size_nanocost) * weight
 
     def has_average(self, handler: str) -> bool:
         """Return whether a row of a handler has been measured."""
@@ -86,6 +104,17 @@ class CapAccount:
         estimates_and_counts = [(estimate, running.get(name, 0)) for name, estimate in self._estimates.items()]
         tokens = sum(estimate.tokens * count for estimate, count in estimates_and_counts)
         nanocost = sum(estimate.nanocost * count for estimate, count in estimates_and_counts)
+        return Spend(tokens=round(tokens), nanocost=round(nanocost))
+
+    def beyond_average(self, handler: str, size: InputSize) -> Spend:
+        """Return what a call of this size reserves in addition to the average of its model.
+
+        The average covers the answer, and whatever else the size leaves out, such as attachments or a model's system
+        text. A call always reserves its whole input, even if recent calls had theirs in a provider's cache.
+        """
+        average = self._estimates.get(handler) or _Estimate()
+        tokens = max(0, _SIZE_MARGIN * (size.tokens - average.size_tokens), size.tokens - average.tokens)
+        nanocost = max(0, _SIZE_MARGIN * (size.nanocost - average.size_nanocost), size.nanocost - average.nanocost)
         return Spend(tokens=round(tokens), nanocost=round(nanocost))
 
     def rows_allowed(self, cap: Cap, handler: str, running: Mapping[str, int]) -> int:
@@ -116,6 +145,29 @@ class CapAccount:
         has that many running.
         """
         return self.rows_allowed(cap, handler, dict.fromkeys((handler, *self._estimates), attempts))
+
+
+class Budget(NamedTuple):
+    """One cap that applies to some tasks.
+
+    Attributes:
+        cap: The cap, less what providers' batches and gateway requests reserve.
+        attempts: At least the number of calls that run under it.
+        running: Returns those calls. That takes a pass over all slots.
+    """
+
+    account: CapAccount
+    cap: Cap
+    attempts: int
+    running: Callable[[], Running]
+
+    def rows_allowed(self, spec: HandlerSpec) -> int:
+        """Return how many rows of a handler fit, if they and the running calls are of average size."""
+        # Far from the cap, the running calls need not be counted.
+        rows = self.account.rows_surely_allowed(self.cap, spec.name, self.attempts)
+        if rows >= spec.batch_size:
+            return rows
+        return self.account.rows_allowed(self.cap, spec.name, Counter(self.running().values()))
 
 
 def reached_cap_reason(work: str, cap: Cap, spent: Spend) -> str:

@@ -1,7 +1,7 @@
 """Caps on tokens and cost, checked at dispatch: a batch's own, its tenant's quota, and those of the work above."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Sequence
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -31,12 +31,13 @@ from wsaios.kernel.ports.ledger import QueryResult, RecordsBetween
 from wsaios.kernel.reports.views import moment
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.parked import Parked
-from wsaios.kernel.tasks.task import MODEL, Failure, Flag, NewTask, Shard
+from wsaios.kernel.tasks.task import MODEL, Batch, Failure, Flag, NewTask, Shard
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.dispatch.provider_rows import ProviderRows
 from wsaios.scheduler.core.dispatch.spending.account_book import records_of
 from wsaios.scheduler.core.dispatch.spending.account_chain import AccountChain
-from wsaios.scheduler.core.dispatch.spending.cap_account import CapAccount, reached_cap_reason
+from wsaios.scheduler.core.dispatch.spending.cap_account import NO_SIZE, Budget, CapAccount, Running, reached_cap_reason
+from wsaios.scheduler.core.dispatch.spending.input_sizes import InputSizes
 from wsaios.scheduler.core.dispatch.spending.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.spending.spent_quotas import SpentQuotas
 from wsaios.scheduler.core.dispatch.spending.tenant_caps import TenantCaps
@@ -47,6 +48,8 @@ SILENT_ROWS: Final = 10
 """A batch with a cap stops if this many rows succeed before any has reported the capped unit, tokens or cost."""
 _GATEWAY_SHARE: Final = 0.1
 """The part of a tenant's unspent quota that providers' batches leave free. They may hold the rest for a day."""
+_METERED: Final = "metered_handlers"
+"""The fact component whose keys are the handlers, other than models, that have ever reported usage."""
 _MAX_SUBTOTALS: Final = 1_000_000
 _AFTER_DIGITS: Final = ":"
 """Sorts after all digits, so it ends the range of an owner's record keys."""
@@ -61,8 +64,8 @@ class Caps:
     A batch that reaches its own cap is paused once its running calls have ended, and stays paused until it is resumed.
     The work of a tenant that reaches its quota waits.
 
-    A quota applies to models, and to other handlers once they have reported usage. A gateway request waits only for
-    running calls. If the quota has no room without them, it fails, because its caller is waiting.
+    A quota applies to models, and to other handlers once they have reported usage for any tenant. A gateway request
+    waits only for running calls. If the quota has no room without them, it fails, since its caller is waiting.
 
     Attributes:
         quotas: The cap of each tenant.
@@ -72,27 +75,35 @@ class Caps:
     """
 
     def __init__(
-        self, table: TaskTable, stops: Stops, provider_rows: ProviderRows, account_chain: AccountChain
+        self,
+        table: TaskTable,
+        stops: Stops,
+        provider_rows: ProviderRows,
+        quotas: TenantCaps,
+        account_chain: AccountChain,
     ) -> None:
         self._table = table
         self._stops = stops
         self._provider_rows = provider_rows
         self._waiting: dict[Parked, set[int]] = {Parked.CAP: set(), Parked.QUOTA_USED_UP: set()}
         self._period_ends_us: int | None = None
-        self.quotas = TenantCaps(table)
+        self.quotas = quotas
         self.accounts: dict[Owner, CapAccount] = {}
         self._batch_accounts: dict[int, CapAccount] = {}
         self.account_chain = account_chain
         self.spent_quotas = SpentQuotas(table, self.quotas)
         self._gateway_sizes = OnlineSizes(table)
+        self._input_sizes = InputSizes(table)
+        self._metered: set[str] = set()
 
     @property
     def active(self) -> bool:
         """Whether any cap is being checked."""
         return bool(self.accounts or self.account_chain.book.loaded)
 
-    def recover(self, facts: Iterable[tuple[str, str, Any]], *, starts_tasks: bool) -> None:
-        """Begin to load the stored quotas, if this core needs them."""
+    def recover(self, facts: Sequence[tuple[str, str, Any]], *, starts_tasks: bool) -> None:
+        """Load the metered handlers, and begin to load the stored quotas if this core needs them."""
+        self._metered = {key for component, key, _ in facts if component == _METERED}
         self.quotas.recover(facts, starts_tasks=starts_tasks, on_loaded=partial(self._wake, Parked.CAP))
 
     def set_quotas(self, event: SetQuotas) -> list[tuple[str, str, Any]]:
@@ -115,15 +126,20 @@ class Caps:
         self._wake(Parked.CAP)
         self._table.reply(event.token)
 
-    def meters(self, tenant: str, handler: str) -> bool:
-        """Return whether a handler counts towards a tenant's quota, as far as is known."""
-        account = self.accounts.get(tenant)
-        return handler.startswith(MODEL) if account is None else account.meters(handler)
+    def meters(self, handler: str) -> bool:
+        """Return whether a handler counts towards quotas: it is a model, or has reported usage for any tenant."""
+        return handler.startswith(MODEL) or handler in self._metered
+
+    def note_usage(self, handler: str) -> None:
+        """Store that a handler has reported usage, unless that is known."""
+        if not self.meters(handler):
+            self._metered.add(handler)
+            self._table.commit.facts.append((_METERED, handler, True))
 
     def applies(self, shard: Shard) -> bool:
         """Return whether a shard may have a cap. This is cheap."""
         batch = self._table.batches.get(shard.batch)
-        return self.quotas.any or (batch is not None and "definition" in batch.meta)
+        return self.quotas.any or (batch is not None and ("definition" in batch.meta or "started_by" in batch.meta))
 
     def rows_allowed(self, window: ShardWindow, most: int) -> tuple[int, Parked | None]:
         """Return how many of `most` rows of a window may start now and, if none may, what it waits for.
@@ -132,29 +148,32 @@ class Caps:
         """
         shard = window.shard
         reason = Parked.CAP
+        budgets = []
         if self.quotas.is_loading:
             most = 0
         elif (quota := self.quotas.of(shard.tenant)) is not None:
             # `spent` is None while the usage is being loaded, and nothing may start meanwhile.
             account = self._account(shard.tenant, quota)
-            if account.spent is not None and account.meters(shard.handler) and _is_gateway_request(window):
+            if account.spent is not None and self.meters(shard.handler) and _is_gateway_request(window):
                 # A provider's batch may hold its share for a day, so a gateway request cannot wait for that.
                 left = quota.minus(account.spent + (self._provider_rows.reserved(shard.tenant) or NOTHING))
                 if left.reached(NOTHING):
                     self._fail_gateway_request(window)
                     return 0, None
                 most = min(most, self._gateway_requests_allowed(window, account, left))
-            elif account.spent is None or account.meters(shard.handler):
-                most = min(most, self._rows_under_cap(shard.tenant, quota, shard.handler))
+            elif account.spent is None or self.meters(shard.handler):
+                budgets.append(self._budget_of(shard.tenant, quota))
                 if account.spent is not None and quota.reached(account.spent):
                     reason = Parked.QUOTA_USED_UP
         if (cap := self._cap_of(shard.batch)) is not None:
             # `uncounted` is set once the cap is known not to work. No row then starts, and `run` stops the batch.
-            is_uncounted = self._account(shard.batch, cap).uncounted
-            most = 0 if is_uncounted else min(most, self._rows_under_cap(shard.batch, cap, shard.handler))
-        if most:
+            most = 0 if self._account(shard.batch, cap).uncounted else most
+            budgets.append(self._budget_of(shard.batch, cap))
+        if most := self._rows_within(window, budgets, most):
             return most, None
-        self._waiting[reason].add(shard.id)
+        # `run` is called only while there are accounts here. Otherwise only a cap above the window can hold it.
+        is_woken_here = self.accounts or self.quotas.is_loading
+        (self._waiting[reason] if is_woken_here else self.account_chain.waiting).add(shard.id)
         return 0, reason
 
     def left(self, shard: Shard) -> list[Cap] | None:
@@ -176,7 +195,7 @@ class Caps:
             left.append(unspent.minus(kept_free + at_provider + self._reserved_by_running(owner)))
         return left
 
-    def record(self, shard: Shard, spend: Spend, *, whole: bool) -> None:
+    def record(self, task_id: int, shard: Shard, spend: Spend, *, whole: bool) -> None:
         """Add a row's usage to the accounts of its tenant and its batch.
 
         An answer from a cache is ignored, because it says nothing about what the next row will use. `whole` is as in
@@ -186,24 +205,23 @@ class Caps:
             return
         for owner in (shard.tenant, shard.batch):
             if (account := self.accounts.get(owner)) is not None:
-                account.add(shard.handler, spend, whole=whole)
+                account.add(shard.handler, spend, self._input_sizes.of(task_id, shard.handler), whole=whole)
         self._check_quota(shard.tenant)
-        if spend.unpriced:
-            self.quotas.note_unpriced_call(shard.tenant, shard.handler)
         # A batch's cap cannot work if its model reports no tokens, or has no price under a cap on cost.
         cap = self._cap_of(shard.batch) if shard.handler.startswith(MODEL) and shard.batch in self.accounts else None
         if cap is not None and (not spend.tokens or (cap.nanocost is not None and spend.unpriced)):
             self.accounts[shard.batch].uncounted = UNCOUNTED
 
-    def record_below(self, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
+    def record_below(self, task_id: int, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
         """Add a call's usage to the accounts of the work above it."""
         if not spend.calls:
             return
-        self.account_chain.record(names, handler, spend, whole=whole)
+        size = self._input_sizes.of(task_id, handler)
+        self.account_chain.record(names, handler, spend, size, whole=whole)
         if self.accounts:
             for name in names:
                 if kind_of(name) == "batch" and (account := self.accounts.get(decode(name, "batch"))) is not None:
-                    account.add(handler, spend, whole=whole)
+                    account.add(handler, spend, size, whole=whole)
 
     def record_success(self, report: Ended) -> None:
         """Record that a row has succeeded.
@@ -217,14 +235,15 @@ class Caps:
         shard = reservation.shard
         task = self._table.tasks.get(report.task)
         if report.spend is None:
-            self.account_chain.record(list(self._table.lineages.accounts_of(shard)), shard.handler, NOTHING, whole=True)
+            above = list(self._table.lineages.accounts_of(shard))
+            self.account_chain.record(above, shard.handler, NOTHING, NO_SIZE, whole=True)
         # A row that has started other work need not report usage itself.
         is_parent = task is not None and task.body.flags & Flag.STARTED_WORK
         if (not is_parent and self._count_silent(shard)) or report.spend is not None:
             return
         for owner in (shard.tenant, shard.batch):
             account = self.accounts.get(owner)
-            if account is not None and (owner == shard.batch or account.meters(shard.handler)):
+            if account is not None and (owner == shard.batch or self.meters(shard.handler)):
                 account.add(shard.handler, NOTHING)
 
     def run(self) -> None:
@@ -313,7 +332,8 @@ class Caps:
     def _subtotals_loaded(self, owner: Owner, account: CapAccount, answer: QueryResult) -> None:
         subtotals = [_decode_subtotal(record.value) for record in answer.records]
         account.spent = sum((subtotal.spend for subtotal in subtotals), NOTHING)
-        account.metered.update(subtotal.handler for subtotal in subtotals)
+        for subtotal in subtotals:
+            self.note_usage(subtotal.handler)
         if isinstance(owner, str):
             self._check_quota(owner)
 
@@ -321,20 +341,23 @@ class Caps:
         if (account := self.accounts.get(tenant)) is not None:
             self.spent_quotas.check(tenant, account)
 
-    def _rows_under_cap(self, owner: Owner, cap: Cap, handler: str) -> int:
-        """Return how many rows of a handler fit under a cap, after what other calls and provider batches reserve."""
+    def _rows_within(self, window: ShardWindow, budgets: list[Budget], most: int) -> int:
+        """Return how many of `most` rows fit into these budgets and, with their own sizes, into those above too."""
+        for budget in budgets:
+            most = min(most, budget.rows_allowed(self._table.executor.handlers[window.shard.handler]))
+        all_budgets = budgets + self.account_chain.budgets(window.shard)
+        return self._input_sizes.rows_allowed(window, all_budgets, most) if most and all_budgets else most
+
+    def _budget_of(self, owner: Owner, cap: Cap) -> Budget:
+        """Return the budget of a batch or tenant that has an account."""
         account = self.accounts[owner]
-        executor = self._table.executor
+        slots = self._table.executor.slots
         if (reserved := self._provider_rows.reserved(owner)) is not None:
             cap = cap.minus(reserved)
         if isinstance(owner, str) and (by_gateway := self._gateway_sizes.reserved(owner, account)) is not NOTHING:
             cap = cap.minus(by_gateway)
-        # Counting the owner's running rows takes a pass over all slots, which is needless far from the cap.
-        attempts = executor.slots.attempts_of(owner) if isinstance(owner, str) else executor.slots.attempts()
-        rows = account.rows_surely_allowed(cap, handler, attempts)
-        if rows >= executor.handlers[handler].batch_size:
-            return rows
-        return account.rows_allowed(cap, handler, self._running_calls(owner))
+        attempts = slots.attempts_of(owner) if isinstance(owner, str) else slots.attempts()
+        return Budget(account, cap, attempts, partial(self._running_calls, owner))
 
     def note_online_call(self, new: NewTask) -> None:
         """Remember the size of a new gateway request, if its tenant has a quota."""
@@ -364,23 +387,23 @@ class Caps:
     def _reserved_by_running(self, owner: Owner) -> Spend:
         """Return what the running calls of a batch or tenant reserve."""
         account = self.accounts[owner]
-        reserved = account.reserved_by(self._running_calls(owner))
+        running = self._running_calls(owner)
+        reserved = account.reserved_by(Counter(running.values())) + self._input_sizes.beyond_average(account, running)
         return reserved + self._gateway_sizes.reserved(owner, account) if isinstance(owner, str) else reserved
 
-    def _running_calls(self, owner: Owner) -> Counter[str]:
-        """Count the running calls of a batch or tenant, by handler."""
+    def _running_calls(self, owner: Owner) -> Running:
+        """Return the running calls of a batch or tenant."""
         # A call that waits for subtasks must reserve none of its tenant's quota, or they might never start.
-        shards = self._table.executor.slots.shards(released=isinstance(owner, int))
-        own = Counter(shard.handler for shard in shards if owner in (shard.tenant, shard.batch))
-        # The two counts overlap in the batch's own calls, so `|` takes the larger for each handler.
+        calls = self._table.executor.slots.calls(released=isinstance(owner, int))
+        own = {ref: shard.handler for ref, shard in calls if owner in (shard.tenant, shard.batch)}
         return own | self._spending_calls(owner) if isinstance(owner, int) and self._has_children(owner) else own
 
     def _has_children(self, batch: int) -> bool:
         """Return whether a row of a batch has started other work."""
         return batch in self._table.batches and "started_work" in self._table.batches[batch].meta
 
-    def _spending_calls(self, batch: int) -> Counter[str]:
-        """Count the running calls of a batch and of the work below it, except those that wait for such work."""
+    def _spending_calls(self, batch: int) -> Running:
+        """Return the running calls of a batch and of the work below it, except those that wait for such work."""
         if self._has_children(batch):
             return self.account_chain.running(encode(batch, "batch"))
         return self._running_calls(batch)
@@ -395,9 +418,16 @@ class Caps:
         elif self._provider_rows.reserved(batch_id) is not None:
             # Rows at the provider's batch API are still running too.
             return
+        elif "needs_prices" in batch.meta and cap.nanocost is not None and (model := self._unpriced_model(batch)):
+            self._stops.stop(batch, Stop("uncounted", f"{model} has no price (give it one, or 0 if it is free)"))
+            del self.accounts[batch_id], self._batch_accounts[batch_id]
         elif spent is not None and (account.uncounted or cap.reached(spent)) and not self._spending_calls(batch_id):
             self._stops.stop(batch, account.uncounted or Stop("cap", reached_cap_reason("the batch", cap, spent)))
             del self.accounts[batch_id], self._batch_accounts[batch_id]
+
+    def _unpriced_model(self, batch: Batch) -> str | None:
+        """Return a model of a batch that has no price. That may not have been known when the batch was submitted."""
+        return next(filter(self.account_chain.lacks_price, handlers_of(batch)), None)
 
     def _forget_tenants(self) -> None:
         """Drop the tenants' accounts, so that their usage is loaded again for a new quota or period."""

@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.kernel.costs.usage import NOTHING, Charge, Spend
 from wsaios.kernel.states import State
 from wsaios.kernel.storage.blobs import resolved_size
@@ -56,7 +57,8 @@ class OnlineSizes:
         text, attachments = _ATTACHMENT.subn(b"", new.payload)
         # A value that is stored apart may be text or an attachment, which has far fewer tokens than its size suggests.
         blob_tokens = min((resolved_size(new.payload) - len(new.payload)) // _BYTES_PER_TOKEN, _MAX_BLOB_TOKENS)
-        input_tokens = len(text) // _BYTES_PER_TOKEN + attachments * _ATTACHMENT_TOKENS + max(blob_tokens, 0)
+        text_tokens = estimate_text_tokens(text.decode(errors="ignore"))
+        input_tokens = text_tokens + attachments * _ATTACHMENT_TOKENS + max(blob_tokens, 0)
         output_tokens = min(max(limit * (limits.n or 1), 0), _MAX_OUTPUT_TOKENS)
         self._sizes.setdefault(new.tenant, {})[new.id] = Charge(new.handler, input_tokens, output_tokens)
 

@@ -7,13 +7,12 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.costs.quota import CONFIGURED_QUOTAS, STORED_QUOTAS, ConfiguredQuota, decode_cap, units_of
-from wsaios.kernel.costs.usage import COST, Cap
+from wsaios.kernel.costs.usage import Cap
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import SetQuotas
 from wsaios.kernel.ports.ledger import QueryResult, RecordsBetween
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.kernel.tasks.limit import EACH
-from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _HAS_STORED: Final = ("stored_quotas", "exist")
@@ -40,7 +39,6 @@ class TenantCaps:
         self._stored: dict[str, Cap] = {}
         self._stored_in_effect: dict[str, Cap] = {}
         self._has_stored = False
-        self._unpriced_models: set[str] = set()
         self.any = False
         self.is_loading = False
 
@@ -105,16 +103,6 @@ class TenantCaps:
                 commit.facts.append((*_HAS_STORED, True))
         commit.records.append(RecordChange(STORED_QUOTAS, tenant, None if cap is None else msgspec.json.encode(cap)))
         self._update_any()
-
-    def note_unpriced_call(self, tenant: str, handler: str) -> None:
-        """Warn once for each model that a stored quota cannot limit. Configured quotas are checked at the start."""
-        if handler.startswith(MODEL) and handler not in self._unpriced_models and COST in self.stored_units(tenant):
-            self._unpriced_models.add(handler)
-            self._table.warn(
-                "a cost quota does not count calls that have no price or no token counts",
-                model=handler.removeprefix(MODEL),
-                remedy="set the model's price in wsaios.toml, or use a quota on tokens",
-            )
 
     def _loaded(self, on_loaded: Callable[[], None], answer: QueryResult) -> None:
         self._stored = {record.key: decode_cap(record.value) for record in answer.records}
