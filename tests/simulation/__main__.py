@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import children, clean_up_promise, clean_ups, events, holds, order_keys, run, trees
+from tests.simulation import children, clean_up_promise, clean_ups, events, holds, order_keys, questions, run, trees
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -26,7 +26,7 @@ def main() -> int:
     parser.add_argument("--remote", action="store_true", help="the seeds of a remote lane, with workers and leaders")
     parser.add_argument("--holds", action="store_true", help="the seeds of batches with outages, caps and quotas")
     parser.add_argument("--trees", action="store_true", help="the seeds of work that starts other work, under caps")
-    parser.add_argument("--events", action="store_true", help="the seeds of durable functions that cancel their waits")
+    parser.add_argument("--events", action="store_true", help="the seeds of durable functions that wait for events")
     parser.add_argument("--order-keys", action="store_true", help="the seeds of tasks with order keys")
     parser.add_argument("--clean-ups", action="store_true", help="the seeds of durable functions that are cancelled")
     parser.add_argument("--children", action="store_true", help="the seeds of calls whose requests are sent twice")
@@ -46,7 +46,8 @@ def main() -> int:
     if asked.children:
         return _run_counted(children, "--children", seeds, "every step started one child")
     if asked.events:
-        return _run_counted(events, "--events", seeds, "every event was read once or logged")
+        status = _run_counted(events, "--events", seeds, "every event was read once or logged")
+        return status or _run_counted(questions, "--events", seeds, "no new question took an earlier answer")
     return _run_holds(seeds) if asked.holds else _run(family, seeds, turns, asked.jobs)
 
 

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from wsaios import TaskStep, TranscriptStep
 from wsaios.cli.common.transcript import transcript_lines
-from wsaios.cli.common.views import step_lines
+from wsaios.cli.common.views import open_wait_lines, step_lines
 from wsaios.kernel.costs.usage import Usage
 
 AT = datetime(2027, 1, 4, 3, tzinfo=UTC)
@@ -73,7 +73,7 @@ def test_several_conversations_are_numbered_and_a_note_is_printed_once():
 def test_approvals_and_children_say_where_to_go_next():
     assert lines_of(
         entry("approval", "pay", show={"amount": 42}, result=False, sent_by="user:ann"),
-        entry("approval", "review", "waiting", event="it's ok"),
+        entry("approval", "it's ok#2", "waiting", event="it's ok"),
         entry("wait_for", "mail", "waiting", event="mail"),
         entry("call_many", "grade", child="batch_1", handler="grade", rows=3, row_tasks=["task_2", "task_3"]),
     ) == [
@@ -81,8 +81,8 @@ def test_approvals_and_children_say_where_to_go_next():
         '  shows      {"amount":42}',
         "  answer     false",
         "  sent by    user:ann",
-        "approval review  waiting",
-        "  to answer  wsaios task signal task_1 'it'\"'\"'s ok' --data true",
+        "approval it's ok#2  waiting",
+        "  to answer  wsaios task signal task_1 'it'\"'\"'s ok#2' --data true",
         "wait_for mail  waiting",
         "  event      mail",
         "call_many grade",
@@ -103,3 +103,13 @@ def test_a_response_without_words_shows_its_json_among_the_steps():
     failed = {"object": "response", "output": [], "error": {"message": "overloaded"}}
     _, row = step_lines([TaskStep("ask", "step", "succeeded", AT, result=failed)])
     assert row.endswith('"error":{"message":"overloaded"}}')
+
+
+def test_an_open_wait_is_shown_in_full_below_the_table_of_steps():
+    text = "word " * 1000
+    steps = [
+        TaskStep("answered", "wait_for", "succeeded", AT, show=text),
+        TaskStep("short", "wait_for", "waiting", AT, show="Pay?"),
+        TaskStep("long", "wait_for", "waiting", AT, show={"text": text, "to": "ann"}),
+    ]
+    assert list(open_wait_lines(steps)) == [f'long shows: {{"text":"{text}","to":"ann"}}', ""]

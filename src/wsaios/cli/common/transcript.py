@@ -121,7 +121,7 @@ def _outcome_lines(task_id: str, entry: TranscriptStep) -> Iterator[Line]:
     if entry.event and entry.kind == "wait_for":
         yield "event", entry.event
     elif entry.event:
-        yield "to answer", shlex.join(["wsaios", "task", "signal", task_id, entry.event, "--data", "true"])
+        yield "to answer", shlex.join(["wsaios", "task", "signal", task_id, entry.name, "--data", "true"])
     if entry.child and (entry.kind != "model" or entry.error):
         yield "child", f"{entry.child} ({entry.handler})"
     if entry.rows:

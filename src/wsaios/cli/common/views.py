@@ -300,6 +300,14 @@ def step_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
     return table(("step", "kind", "state", "started (UTC)", "took", "cost", "child", "result"), rows)
 
 
+def open_wait_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
+    """Format in full what the open waits show, if `step_lines` has had to clip it."""
+    for step in steps:
+        shown = msgspec.json.encode(step.show).decode()
+        if step.state == "waiting" and _clipped(shown, _SHORT) != shown:
+            yield from (printable(f"{step.name} shows: {shown}"), "")
+
+
 def _step_outcome(step: TaskStep) -> str:
     value = step.show if step.state == "waiting" else step.result
     if step.kind != "wait_for" and (words := _words_of_response(value)):

@@ -118,7 +118,7 @@ def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
 
     Arguments aren't shown for gateway requests, or if your API key has the viewer role.
     """
-    from wsaios.cli.common.views import step_lines, task_fields
+    from wsaios.cli.common.views import open_wait_lines, step_lines, task_fields
 
     with open_client(ledger, as_json=as_json) as client:
         status = client.status(task_id)
@@ -133,7 +133,7 @@ def show(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpt
             return
         print_lines(task_fields(status, arguments))
         if steps:
-            print_lines(["", *step_lines(steps), ""])
+            print_lines(["", *step_lines(steps), "", *open_wait_lines(steps)])
         if any(step.usage for step in steps):
             print_stderr(f"wsaios: for the messages in full, run `wsaios task transcript {task_id}`")
         if succeeded:
@@ -204,7 +204,7 @@ def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 @task.command()
 def signal(
     task_id: TaskArgument,
-    event: Annotated[str, typer.Argument(metavar="EVENT", help="The name of the event.")],
+    event: Annotated[str, typer.Argument(metavar="EVENT", help="The name of the event, or of the waiting step.")],
     data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
     ledger: LedgerOption = None,
     *,
@@ -214,7 +214,10 @@ def signal(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Send an event, such as an approval, to a task. If the task isn't waiting yet, the event is saved for it."""
+    """Send an event, such as an approval, to a task. If the task isn't waiting yet, the event is saved for it.
+
+    To answer a second question with the same event, pass its step's name as EVENT, or a new --idempotency-key.
+    """
     with open_client(ledger, as_json=as_json) as client:
         try:
             value = json.loads(data)

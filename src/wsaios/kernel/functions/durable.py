@@ -16,7 +16,7 @@ STEPS: Final = "durable.steps"
 SIGNALS: Final = "durable.signals"
 """The record collection of the events that no step has taken yet, by task, event name and arrival.
 
-It also has the idempotency keys of a task's events.
+It also has the idempotency keys of a task's events, and fingerprints of what its waits have shown.
 """
 APPROVALS: Final = "durable.waits"
 """The record collection of `WaitView`, by tenant and `step_key`."""
@@ -30,6 +30,7 @@ KEPT: Final = "durable.kept"
 DISCARD: Final = "\x1f"
 """Follows a name in `Durable.retry` if that step, and those inside it, must run again although they succeeded."""
 MAX_SIGNALS: Final = 1000
+MAX_SHOW_BYTES: Final = 1 << 20
 MAX_COST_REACHED: Final = "MaxCostReached"
 NEVER_US: Final = 1 << 62
 
@@ -91,7 +92,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         wake_us: The end of a sleep, or the timeout of a wait for an event.
         show: JSON for the person who is to send the event.
         reserved: No longer used.
-        arguments: A hash of its arguments. A wait for an event has those of `ApprovalCheck.step_hashes`.
+        arguments: A hash of its arguments, including those that its function has captured.
         typed: Its result fitted the annotation of its function.
         sender: Who sent its event.
         cleans_up: It began after its task was cancelled, so it may have undone earlier steps.
@@ -102,6 +103,9 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         streamed: Its child's answer is a part of the task's live text.
         replaces: For a call that has to ask again, the id of the earlier child, whose answer was discarded.
         has_inner_steps: Its function began other steps. Releases up to 0.14.0 did not record it.
+        fingerprint: A hash of its explicit arguments, or of what a wait shows. It is empty in the steps of releases up
+            to 0.15.0, which are not compared.
+        needs_key: As in `WaitView`.
     """
 
     name: str
@@ -127,6 +131,8 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     streamed: bool = False
     replaces: int = 0
     has_inner_steps: bool = False
+    fingerprint: str = ""
+    needs_key: bool = False
 
     def to_ask_again(self) -> "StepRecord":
         """Return the record with which a call that has succeeded starts again, and gets a new answer."""
@@ -177,6 +183,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     streamed: bool = False
     must_stream: bool = False
     polls: bool = False
+    fingerprint: str = ""
 
 
 class ModelWait(msgspec.Struct, frozen=True, array_like=True):
@@ -248,7 +255,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         replaces: For a child, as in `StepRecord`. It must not be answered from a cache or the index of answers.
         account_error: For a model call below the batch of a command, the cause of its latest failure if that was one.
         refused_steps: For a function, the same for its steps that have failed.
-        must_stream: For a child, as in its `StepWait`.
+        must_stream, fingerprint: For a child, as in its `StepWait`.
     """
 
     recorded: bool = False
@@ -281,6 +288,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     account_error: AccountError | None = None
     refused_steps: dict[str, AccountError] = {}
     must_stream: bool = False
+    fingerprint: str = ""
 
     def needs_closing(self, state: int) -> bool:
         """Return whether a function that ends in this state may leave children, waits or a clean-up behind."""
@@ -395,7 +403,13 @@ class SignalReceipt(msgspec.Struct, frozen=True):
 
 
 class WaitView(msgspec.Struct, frozen=True):
-    """A task that waits for an event. Times are UTC. Pass the last `cursor` of a page to get the next one."""
+    """A task that waits for an event. Times are UTC. Pass the last `cursor` of a page to get the next one.
+
+    Attributes:
+        step: The name of the wait among the task's steps, such as ``approval#2``.
+        needs_key: The task has shown something else for this event before. An answer must therefore have an idempotency
+            key or `since`, or be sent under the name in `step`.
+    """
 
     task: str
     handler: str
@@ -405,6 +419,8 @@ class WaitView(msgspec.Struct, frozen=True):
     since: datetime
     timeout_at: datetime | None
     cursor: str
+    step: str = ""
+    needs_key: bool = False
 
 
 def approves(answer: object) -> bool:

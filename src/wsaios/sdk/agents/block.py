@@ -25,7 +25,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.tasks.task import ModelSpec
 from wsaios.sdk.agents.bypasses import REMEDY, ReceivedIds, may_have_other_answers
 from wsaios.sdk.agents.given_up import UnansweredRequests
-from wsaios.sdk.agents.matching import Matching, label_of
+from wsaios.sdk.agents.matching import Matching, label_of, request_stem
 from wsaios.sdk.agents.rejections import rejected_steps
 from wsaios.sdk.agents.turns import OpenTurns
 from wsaios.sdk.agents.unused_approvals import check_approvals_were_used
@@ -173,6 +173,22 @@ class Block:
         if is_bypassed:
             self.warn(f"sent no request through its durable() block. {REMEDY}")
 
+    def check_answers_reached(self) -> None:
+        """Raise if a conversation has sent requests, and ends although its next position has a stored answer."""
+        # How far a conversation gets before its code gives up a request depends on timing.
+        if self.conversation is None or not self.journal.earlier.ended or self.unanswered.has_any():
+            return
+        stem = request_stem(self.conversation)
+        first = f"{self.journal.stored_name(stem)}.1"
+        unreached = self.journal.stored_name(self.call.matching.peek_name(self.journal, stem))
+        if unreached != first and unreached in self.journal.earlier.ended:
+            reason = (
+                f"the block has ended without reaching its stored request {unreached!r}, so a request was removed, and "
+                "the later ones may have got other requests' answers. Restore the request and replay the task, and "
+                f"remove the request in a new handler. Or replay the task from {first!r}, which asks the model again"
+            )
+            raise self.fail(InvalidInput("conversation", reason))
+
     def discard_rejected_answers(self, error: Exception) -> None:
         """Have the next attempt ask again for the answers that `error` rejects, unless the function catches it."""
         if not (steps := rejected_steps(error, self.call.answer_ids.copy())):
@@ -225,7 +241,8 @@ def durable(context: Context, *, conversation: str | int | UUID | None = None, s
 
     Raises:
         TaskFailed: a `max_cost` was reached. Its kind is ``MaxCostReached``.
-        InvalidInput: a request cannot be passed on as it is, or a tool's call is not safe.
+        InvalidInput: a request cannot be passed on as it is, a tool's call is not safe, or a named
+            conversation ends with fewer requests than it had before the handler started again.
     """
     if not isinstance(context, Context):
         raise _final(InvalidInput("context", f"must be the Context of a handler, not {type(context).__name__}"))
@@ -248,6 +265,7 @@ def durable(context: Context, *, conversation: str | int | UUID | None = None, s
         block.close()
     if block.failure is not None:
         raise block.failure
+    block.check_answers_reached()
     block.check_used()
 
 

@@ -40,6 +40,10 @@ class UnansweredRequests:
             if request.cancellation is None:
                 del self._requests[stored_name]
 
+    def has_any(self) -> bool:
+        """Return whether there is such a request."""
+        return bool(self._requests)
+
     def records_after(self, error: Exception) -> list[str]:
         """Return the names of the records to save for a block that ends with this error.
 

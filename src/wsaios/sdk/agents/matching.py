@@ -32,6 +32,11 @@ def label_of(name: str) -> str:
     return f"{label[: _LABEL_CHARS // 2]}~{digest(ascii(name))}"
 
 
+def request_stem(conversation: str) -> str:
+    """Return the name of a conversation's requests, without their positions."""
+    return f"{conversation}:request"
+
+
 async def note() -> None:
     """Do nothing, as a step whose name is the record."""
 

@@ -8,8 +8,6 @@ from functools import partial, wraps
 from typing import Any, Final, ParamSpec, TypeVar, get_args, get_origin, overload
 from uuid import uuid4
 
-import msgspec
-
 from wsaios.definitions.calls import seconds
 from wsaios.engines.invoke.durable.exceptions import keep_texts
 from wsaios.engines.invoke.durable.journal import Journal
@@ -18,7 +16,7 @@ from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.codec.records import fields_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CHANGED_CONTEXT, RETURNED_OBJECT
-from wsaios.sdk.agents.approvals import show_of, wait_for_denial
+from wsaios.sdk.agents.approvals import wait_for_denial
 from wsaios.sdk.agents.block import Block, current_block, is_outside_scheduler
 from wsaios.sdk.agents.matching import CATCH_UP_S, note
 from wsaios.sdk.agents.running_steps import enter_step
@@ -199,8 +197,8 @@ class _Tool:
 
     async def _ask(self, block: Block, name: str, shown: dict[str, Any]) -> str | None:
         """Wait for a person's decision, as `wait_for_denial` does."""
-        show = show_of(self.name, shown, msgspec.json.encode(shown).decode())
-        return await block.until_stopped(wait_for_denial(block.context, APPROVE + name, show, self._timeout_s))
+        decision = wait_for_denial(block.context, APPROVE + name, self.name, shown, self._timeout_s)
+        return await block.until_stopped(decision)
 
     def _as_result(self, denial: str) -> object:
         """Return a denial, as a pair for a tool that returns its content and an artifact, as LangChain's can."""

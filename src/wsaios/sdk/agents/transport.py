@@ -22,7 +22,7 @@ from wsaios.sdk.agents.block import Block, current_block
 from wsaios.sdk.agents.bypasses import REMEDY, may_have_other_answers
 from wsaios.sdk.agents.given_up import was_given_up
 from wsaios.sdk.agents.http_library import httpx
-from wsaios.sdk.agents.matching import label_of, note
+from wsaios.sdk.agents.matching import label_of, note, request_stem
 from wsaios.sdk.agents.positions import check_changed_request, check_new_position, without_overlap
 from wsaios.sdk.agents.request_parts import RequestDigest, digest_request
 from wsaios.sdk.agents.requests import (
@@ -105,7 +105,7 @@ async def _ask_model(block: Block, sent: httpx.Request) -> httpx.Response:
 
     digest = digest_request(request.route.url, request.body)
     stem = (
-        f"{label_of(request.model)}@{digest.whole}" if block.conversation is None else f"{block.conversation}:request"
+        f"{label_of(request.model)}@{digest.whole}" if block.conversation is None else request_stem(block.conversation)
     )
     name = block.call.matching.next_name(journal, stem)
     stored_name = journal.stored_name(name)

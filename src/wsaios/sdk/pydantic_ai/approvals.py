@@ -7,7 +7,7 @@ from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, T
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.tools import AgentDepsT
 
-from wsaios.sdk.agents.approvals import show_of, wait_for_denial
+from wsaios.sdk.agents.approvals import wait_for_denial
 from wsaios.sdk.pydantic_ai.scope import current_scope, digest
 
 
@@ -38,6 +38,5 @@ class Approvals(AbstractCapability[AgentDepsT]):
         scope = current_scope("Approvals")
         text = call.args_as_json_str()
         event = f"approve-{digest(scope.prefix, turn, call.tool_call_id, call.tool_name, text)}"
-        show = show_of(call.tool_name, call.args_as_dict(), text)
-        denial = await wait_for_denial(scope.context, event, show, self.timeout_s)
+        denial = await wait_for_denial(scope.context, event, call.tool_name, call.args_as_dict(), self.timeout_s)
         return True if denial is None else ToolDenied(denial)

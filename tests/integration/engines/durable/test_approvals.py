@@ -1,15 +1,18 @@
-"""An approval covers what the person saw, also if the code changes while the task waits."""
+"""An approval covers what the person saw, also if the code or the data changes while the task waits."""
 
 import asyncio
 from itertools import count
+from typing import Any
 
 import pytest
 from pydantic import BaseModel
 
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
-from tests.integration.engines.durable.helpers import has_step, log_reader, twice
+from tests.integration.engines.durable.helpers import has_step, log_reader
 from tests.polling import eventually
 from wsaios import Context, RetryAfter
+from wsaios.engines.invoke.durable import journal
+from wsaios.engines.invoke.durable.replay.approvals import Shown
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 
 
@@ -73,8 +76,10 @@ async def test_a_renamed_step_fails_the_task_and_a_replay_asks_about_the_new_dra
     "before, after, stands",
     [
         ({"amount": 5}, {"amount": 5}, True),
-        ({"amount": 5, "old": 1}, {"amount": 5, "new": 2}, True),
-        ({"items": [{"amount": 5}]}, {"items": [{"amount": 5, "tax": 1}]}, True),
+        ({"amount": 5, "to": {"a": 1, "b": 2}}, {"to": {"b": 2, "a": 1}, "amount": 5}, True),
+        ({"amount": 5, "old": 1}, {"amount": 5}, False),
+        ({"items": [{"amount": 5}]}, {"items": [{"amount": 5, "tax": 1}]}, False),
+        ({"amount": 1}, {"amount": True}, False),
         (None, {"amount": 5}, True),
         ({"amount": 5}, None, True),
         ("draft", "another draft", False),
@@ -83,15 +88,13 @@ async def test_a_renamed_step_fails_the_task_and_a_replay_asks_about_the_new_dra
         ({"amount": None}, {"amount": 5}, False),
         ({"to": [8, 0]}, {"to": [0, 8]}, False),
         ({"to": [8, 1]}, {"to": {0, 8}}, False),
-        ({"to": [2, 1]}, {"to": {1, 2}}, True),
-        ([{"to": [2, 1]}], [Mail(to={1, 2})], True),
-        ([[2, 1], [3]], {frozenset({1, 2}), frozenset({3})}, True),
+        # These numbers collide in a small set, so its order is that of their insertion.
+        ({"to": set([8, 0])}, {"to": set([0, 8])}, True),  # noqa: C405
+        ([Mail(to=[8, 0])], [Mail(to=[0, 8])], True),
     ],
 )
-async def test_after_a_new_step_only_a_changed_value_voids_the_approval(scheduler, before, after, stands):
+async def test_only_a_changed_show_voids_the_approval(scheduler, before, after, stands):
     async def function(context, is_new):
-        if is_new:
-            await context.step("added", int)
         try:
             return await context.wait_for("approval", show=after if is_new else before)
         except InvalidInput:
@@ -102,19 +105,88 @@ async def test_after_a_new_step_only_a_changed_value_voids_the_approval(schedule
     assert await task.result(LIMIT_S) == ("first answer" if stands else "void")
 
 
-async def test_a_step_that_was_added_in_an_earlier_start_voids_the_approval_too(scheduler):
-    restarts = [RetryAfter(0)]
+async def test_a_clock_in_show_fails_the_task_and_a_replay_continues_once_a_step_reads_it(scheduler):
+    clock = count()
+    is_fixed = False
 
-    async def function(context, is_new):
-        amount = await context.step("discount", lambda: 4) if is_new else 5
-        if is_new and restarts:
-            raise restarts.pop()
-        return await context.wait_for("approval", show=amount)
+    async def ask(context: Context):
+        at = await context.step("now", next, clock) if is_fixed else next(clock)
+        return await context.wait_for("approval", show={"at": at})
 
-    task = await across_a_deploy(scheduler, function)
-
-    with pytest.raises(TaskFailed, match="'approval'"):
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    await suspended(task)
+    await task.signal("approval", "first answer")
+    with pytest.raises(TaskFailed, match=r"the wait 'approval'.*Build `show` in a step"):
         await task.result(LIMIT_S)
+    assert (await task.status()).attempt == 1
+
+    is_fixed = True
+    await scheduler.replay(task.id)
+    await suspended(task)
+    await task.signal("approval", "second answer")
+    assert await scheduler.result(task.id, timeout_s=LIMIT_S) == "second answer"
+
+
+async def test_waits_that_an_earlier_release_has_stored_are_not_compared(scheduler, monkeypatch):
+    clock = count()
+
+    async def ask(context: Context):
+        return [await context.wait_for("approval", show=next(clock)) for _ in range(2)]
+
+    scheduler.add_handler("ask", ask)
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(journal, "shown_by", lambda show: Shown(str(show).encode(), ""))
+        task = await scheduler.submit("ask")
+        await task.signal("approval", 1)
+        await has_step(task, "approval#2", "waiting")
+        await suspended(task)
+    await task.signal("approval", 2)
+
+    assert await task.result(LIMIT_S) == [1, 2]
+
+
+@pytest.mark.parametrize(
+    "data, result_type, returned",
+    [
+        ({"approved": False, "reason": "no"}, Any, [False, {"approved": False, "reason": "no"}]),
+        ({"approved": False}, dict[str, bool], [False, {"approved": False}]),
+        ({"approved": True}, Any, [True, {"approved": True}]),
+        ({"approved": 0}, Any, [True, {"approved": 0}]),
+        ({"approved": False}, bool, [False, False]),
+        ({"approved": True}, bool, [True, True]),
+        (True, bool, [True, True]),
+    ],
+)
+async def test_a_rejection_is_false_and_can_be_passed_on(scheduler, caplog, data, result_type, returned):
+    @scheduler.handler()
+    async def echo(answer):
+        return answer
+
+    async def ask(context: Context):
+        answer = await context.wait_for("approval", result_type=result_type)
+        assert await context.step("keep", lambda: answer) == await context.call("echo", echo, {"answer": answer})
+        return [bool(answer), answer]
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    await task.signal("approval", data)
+
+    assert await task.result(LIMIT_S) == returned
+    assert not caplog.text
+
+
+async def test_show_may_have_a_mebibyte(scheduler):
+    async def ask(context: Context, length: int):
+        await context.wait_for("approval", show="x" * length)
+
+    scheduler.add_handler("ask", ask, max_attempts=1)
+    largest, too_large = [await scheduler.submit("ask", {"length": (1 << 20) - quotes}) for quotes in (2, 1)]
+
+    with pytest.raises(TaskFailed, match="show has 1048577 bytes"):
+        await too_large.result(LIMIT_S)
+    await suspended(largest)
+    assert [len(step.show) for step in await largest.steps()] == [(1 << 20) - 2]
 
 
 async def test_a_regular_function_is_checked_too(scheduler):
@@ -131,278 +203,6 @@ async def test_a_regular_function_is_checked_too(scheduler):
 
     with pytest.raises(TaskFailed, match="'approval' was answered for other values"):
         await task.result(LIMIT_S)
-
-
-async def test_live_data_in_show_keeps_the_approval_if_no_step_before_the_wait_is_new(scheduler):
-    clock = count()
-
-    async def function(context, is_new):
-        await context.step("draft", str)
-        await context.call_many("nothing", "write", [])
-
-        async def ask():
-            return await context.wait_for("approval", show={"at": next(clock)})
-
-        _, answer = await asyncio.gather(context.step("beside" if is_new else "old", int), ask())
-        return answer
-
-    task = await across_a_deploy(scheduler, function)
-
-    assert await task.result(LIMIT_S) == "first answer"
-
-
-async def test_items_that_overtake_each_other_after_a_restart_keep_their_approvals(scheduler):
-    clock = count()
-    orders = iter(["ab", "ba"])
-
-    async def function(context):
-        first, second = next(orders)
-        first_has_asked = asyncio.Event()
-
-        async def review(item):
-            if item == second:
-                await first_has_asked.wait()
-            await context.step(f"draft {item}", str)
-            answer = await context.wait_for(item, show={"at": next(clock)})
-            await context.step(f"send {item}", str)
-            first_has_asked.set()
-            return answer
-
-        return await asyncio.gather(review(first), review(second))
-
-    seen = twice(scheduler, function)
-    task = await scheduler.submit("twice")
-    for item in "ab":
-        await task.signal(item, item)
-    await task.result(LIMIT_S)
-
-    assert seen == [["a", "b"], ["b", "a"]]
-
-
-@pytest.mark.parametrize(
-    "beside, is_busy_when_asked",
-    [("sibling", False), ("sibling", True), ("child", False), ("child", True), ("parent", True)],
-)
-async def test_work_beside_a_wait_may_overtake_it_after_a_restart(scheduler, beside, is_busy_when_asked):
-    clock = count()
-    asked = asyncio.Event()
-    rendering = asyncio.Event()
-    is_first = iter([True, False])
-
-    async def render():
-        rendering.set()
-        await asked.wait()
-
-    async def function(context):
-        is_first_start = next(is_first)
-        prepared = asyncio.Event()
-
-        async def prepare():
-            await (context.step("render", render) if is_busy_when_asked else render())
-            await context.step("upload", lambda: "url")
-            prepared.set()
-
-        async def ask():
-            await (rendering if is_first_start else prepared).wait()
-            return await context.wait_for("approval", show={"at": next(clock)})
-
-        if beside != "sibling":
-            await context.step("draft", str)
-        in_task, inline = (ask, prepare) if beside == "parent" else (prepare, ask)
-        other = asyncio.create_task(in_task())
-        await (asyncio.create_task(inline()) if beside == "sibling" else inline())
-        await other
-
-    seen = twice(scheduler, function)
-    task = await scheduler.submit("twice")
-    await has_step(task, "approval", "waiting")
-    asked.set()
-    await has_step(task, "upload")
-    await task.signal("approval", True)
-    await task.result(LIMIT_S)
-
-    assert len(seen) == 2
-
-
-@pytest.mark.parametrize("change, restarts_before_answer", [("added", False), ("renamed", False), ("renamed", True)])
-async def test_a_new_step_in_an_awaited_task_voids_the_approval(scheduler, change, restarts_before_answer):
-    restarts = [RetryAfter(0)] if restarts_before_answer else []
-
-    async def function(context, is_new):
-        names = {"added": ["draft", "new draft"], "renamed": ["new draft"]}[change] if is_new else ["draft"]
-        drafts = await asyncio.gather(*(context.step(name, str, name) for name in names))
-        if is_new and restarts:
-            raise restarts.pop()
-        return await context.wait_for("approval", show=drafts[-1])
-
-    task = await across_a_deploy(scheduler, function, restarts_before_answer=restarts_before_answer)
-
-    with pytest.raises(TaskFailed, match="'new draft' did not precede it"):
-        await task.result(LIMIT_S)
-
-
-async def in_own_chain(_context, limit, ask):
-    return await ask(await limit())
-
-
-async def in_gather(context, limit, ask):
-    amount, _ = await asyncio.gather(limit(), context.step("look up", int))
-    return await ask(amount)
-
-
-async def beside_a_slower_step(context, limit, ask):
-    amount, _ = await asyncio.gather(limit(), context.sleep("pause", 0.05))
-    return await ask(amount)
-
-
-async def before_a_task(_context, limit, ask):
-    return await asyncio.create_task(ask(await limit()))
-
-
-async def for_each_item(context, limit, ask):
-    answer, _ = await asyncio.gather(in_own_chain(context, limit, ask), context.step("other item", int))
-    return answer
-
-
-async def before_another_step(context, limit, ask):
-    amount = await limit()
-    await context.step("notify", int)
-    return await ask(amount)
-
-
-@pytest.mark.parametrize(
-    "shape", [in_own_chain, in_gather, beside_a_slower_step, before_a_task, for_each_item, before_another_step]
-)
-async def test_a_removed_step_voids_the_approval_and_one_replay_asks_again(scheduler, shape):
-    clock = count()
-
-    async def function(context, is_new):
-        async def limit():
-            return 500 if is_new else await context.step("limit", int, 50)
-
-        async def ask(amount):
-            return [amount, await context.wait_for("approval", show={"amount": amount, "at": next(clock)})]
-
-        await context.step("load", int)
-        return await shape(context, limit, ask)
-
-    task = await across_a_deploy(scheduler, function)
-    with pytest.raises(TaskFailed, match="'limit' no longer precedes it"):
-        await task.result(LIMIT_S)
-
-    await scheduler.replay(task.id)
-    await suspended(task)
-    await task.signal("approval", "second answer")
-    assert await scheduler.result(task.id, timeout_s=LIMIT_S) == [500, "second answer"]
-
-
-async def test_a_removed_step_voids_the_approval_of_a_regular_function(scheduler):
-    is_new = iter([False, True])
-
-    def refund(context: Context):
-        amount = 500 if next(is_new) else context.blocking.step("limit", int, 50)
-        context.blocking.step("notify", int)
-        context.blocking.wait_for("approval", show=amount)
-        raise RetryAfter(0)
-
-    scheduler.add_handler("refund", refund)
-    task = await scheduler.submit("refund")
-    await task.signal("approval", True)
-
-    with pytest.raises(TaskFailed, match="'limit' no longer precedes it"):
-        await task.result(LIMIT_S)
-
-
-@pytest.mark.parametrize("result, shows_clock", [(1, False), (None, True)])
-async def test_a_removed_step_that_cannot_have_changed_the_values_keeps_the_approval(scheduler, result, shows_clock):
-    clock = count()
-
-    async def function(context, is_new):
-        if not is_new:
-            await context.step("removed", lambda: result)
-        return await context.wait_for("approval", show={"at": next(clock) if shows_clock else 0})
-
-    task = await across_a_deploy(scheduler, function)
-
-    assert await task.result(LIMIT_S) == "first answer"
-
-
-@pytest.mark.parametrize("beside", ["child", "sibling", "parent", "earlier sibling"])
-async def test_work_beside_a_wait_may_fall_behind_it_after_a_restart(scheduler, beside):
-    clock = count()
-    is_first = iter([True, False])
-
-    async def function(context):
-        is_first_start = next(is_first)
-        drafting = asyncio.Event()
-        uploaded = asyncio.Event()
-        answered = asyncio.Event()
-
-        async def draft():
-            drafting.set()
-            await uploaded.wait()
-
-        async def upload():
-            await (drafting if is_first_start else answered).wait()
-            await context.step("upload", lambda: "url")
-            uploaded.set()
-
-        async def wait():
-            await context.wait_for("approval", show={"at": next(clock)})
-            answered.set()
-
-        async def ask():
-            await context.step("draft", draft)
-            await (asyncio.create_task(wait()) if beside == "earlier sibling" else wait())
-
-        in_task, inline = (ask, upload) if beside == "parent" else (upload, ask)
-        other = asyncio.create_task(in_task())
-        await (asyncio.create_task(inline()) if beside == "sibling" else inline())
-        await other
-
-    seen = twice(scheduler, function)
-    task = await scheduler.submit("twice")
-    await task.signal("approval", True)
-    await task.result(LIMIT_S)
-
-    assert len(seen) == 2
-
-
-@pytest.mark.parametrize("begins_at_once", [False, True])
-async def test_work_beside_a_gather_may_fall_behind_the_next_wait_after_a_restart(scheduler, begins_at_once):
-    clock = count()
-    is_first = iter([True, False])
-
-    async def function(context):
-        is_first_start = next(is_first)
-        drafting = asyncio.Event()
-        uploaded = asyncio.Event()
-        answered = asyncio.Event()
-
-        async def draft():
-            drafting.set()
-            await uploaded.wait()
-
-        async def upload():
-            if begins_at_once:
-                await context.step("connect", int)
-            await (drafting if is_first_start else answered).wait()
-            await context.step("upload", lambda: "url")
-            uploaded.set()
-
-        await context.step("load", int)
-        other = asyncio.create_task(upload())
-        await asyncio.gather(context.step("draft", draft), context.step("look up", int))
-        await context.wait_for("approval", show={"at": next(clock)})
-        answered.set()
-        await other
-
-    seen = twice(scheduler, function)
-    task = await scheduler.submit("twice")
-    await task.signal("approval", True)
-    await task.result(LIMIT_S)
-
-    assert len(seen) == 2
 
 
 class Refund:

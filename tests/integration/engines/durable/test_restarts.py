@@ -207,33 +207,6 @@ def test_no_credential_is_stored_with_an_exception():
     assert revived(stored(error), 1).max_tokens == 5
 
 
-@pytest.mark.parametrize("kind", ["step", "call"])
-@pytest.mark.parametrize(
-    "before, after, fails", [("ab", "xab", True), ("abc", "bc", True), ("a", "xa", True), ("aa", "xyz", False)]
-)
-async def test_a_loop_fails_if_its_items_have_moved(scheduler, kind, before, after, fails):
-    lists, mails = iter([before, after]), []
-
-    @scheduler.handler()
-    async def mail(person, key):
-        mails.append(person)
-
-    async def function(context):
-        for person in next(lists):
-            arguments = {"person": person, "key": context.key("mail")}
-            await (
-                context.step("mail", mail, **arguments) if kind == "step" else context.call("mail", "mail", arguments)
-            )
-
-    twice(scheduler, function)
-    if fails:
-        with pytest.raises(errors.TaskFailed, match="items of the loop have moved"):
-            await run(scheduler, "twice")
-    else:
-        await run(scheduler, "twice")
-    assert "".join(mails) == (before if fails else "aaz")
-
-
 @pytest.mark.parametrize("form", ["lambda", "default", "record", "method", "key in a header", "call_many"])
 async def test_a_loop_fails_however_its_steps_get_their_moved_items(scheduler, form):
     lists, mails = iter(["ab", "zab"]), []
@@ -260,7 +233,7 @@ async def test_a_loop_fails_however_its_steps_get_their_moved_items(scheduler, f
             await step(context, name)
 
     twice(scheduler, function)
-    with pytest.raises(errors.TaskFailed, match="items of the loop have moved"):
+    with pytest.raises(errors.TaskFailed, match="Name each step after its item"):
         await run(scheduler, "twice")
     assert mails == ["a", "b"]
 

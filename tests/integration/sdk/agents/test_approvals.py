@@ -13,7 +13,7 @@ from tests.integration.sdk.agents.helpers import approvals_of, ask, failure_of, 
 from tests.polling import eventually
 from wsaios import Context, GiveUp
 from wsaios.clients import durable, step
-from wsaios.sdk.agents import tool_arguments
+from wsaios.sdk.agents import approvals, tool_arguments
 
 
 @step(approval=True)
@@ -274,3 +274,38 @@ async def test_a_call_that_its_framework_repeats_after_an_error_is_still_the_mod
     (second,) = await approvals_of(task, other_than=first.name)
 
     assert second.show == first.show == {"tool": "pay", "arguments": {"order": "A1"}}
+
+
+@step(approval=True)
+async def send_mail(text: str, to: str) -> str:
+    return f"sent to {to}"
+
+
+async def test_a_call_that_is_too_large_to_show_is_denied_and_a_long_one_is_shown_in_full(scheduler):
+    long_text = "word " * 200_000
+
+    async def handler(context: Context):
+        with durable(context, conversation="T1"):
+            return [await send_mail(long_text * 2, "ann"), await send_mail(long_text, "bob")]
+
+    task = await start(scheduler, handler)
+    (wait,) = await approvals_of(task)
+    assert wait.show == {"tool": "send_mail", "arguments": {"text": long_text, "to": "bob"}}
+    await task.signal(wait.name, True)
+
+    denial, result = await task.result(LIMIT_S)
+    assert "denied, because its arguments have over 1 MiB" in denial
+    assert result == "sent to bob"
+
+
+async def test_a_call_that_is_too_large_keeps_the_wait_that_an_earlier_release_began(scheduler, monkeypatch):
+    async def handler(context: Context):
+        with durable(context, conversation="T1"):
+            return await send_mail("word", "ann")
+
+    task = await start(scheduler, handler)
+    (wait,) = await approvals_of(task)
+    monkeypatch.setattr(approvals, "MAX_SHOW_BYTES", 1)
+    await task.signal(wait.name, True)
+
+    assert await task.result(LIMIT_S) == "sent to ann"

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.acceptance.model_service import tool_calls
+from tests.integration.engines.durable.conftest import LIMIT_S
 from tests.integration.sdk.agents.helpers import ask, failure_of, run_twice, start_twice
 from wsaios.clients import durable, step
 
@@ -82,3 +83,34 @@ async def test_an_equal_request_of_another_conversation_has_not_moved(scheduler)
             return await ask("b")
 
     assert await run_twice(scheduler, function) == ["B", "B"]
+
+
+@pytest.mark.parametrize("fix", ["restore the request", "ask again"])
+async def test_a_removed_request_fails_the_task_until_it_is_replayed(scheduler, service, fix):
+    guardrails = ["Is this abusive?"]
+
+    async def function(context, is_second):
+        with durable(context, conversation="T1"):
+            for instructions in [*guardrails, "Help"]:
+                answer = await ask("Peru", instructions)
+        if not is_second:
+            guardrails.clear()
+        return answer
+
+    task = await start_twice(scheduler, function)
+    message = (await failure_of(task)).message
+    assert "without reaching its stored request 'T1:request.2'" in message
+    assert "replay the task from 'T1:request.1'" in message
+    assert (await task.status()).attempt == 1
+
+    if fix == "restore the request":
+        guardrails.append("Is this abusive?")
+        await scheduler.replay(task.id)
+    else:
+        await scheduler.replay(task.id, from_step="T1:request.1")
+    await scheduler.result(task.id, timeout_s=LIMIT_S)
+    assert len(service.requests) == (2 if fix == "restore the request" else 3)
+
+
+async def test_a_block_that_sends_nothing_at_a_later_start_is_not_checked(scheduler):
+    assert await run_twice(scheduler, loop_over(["Peru", "Japan"], [])) == [["Lima", "Tokyo"], []]

@@ -10,6 +10,8 @@ from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from tests.integration.engines.durable.helpers import run, twice
 from tests.polling import eventually
 from wsaios import Context, Scheduler
+from wsaios.engines.invoke.durable import journal
+from wsaios.engines.invoke.durable.replay.digests import Digests, digest_of
 from wsaios.engines.invoke.warned import WARNED
 from wsaios.kernel.errors import TaskFailed
 from wsaios.sdk.pydantic_ai import Approvals, Durability, durable
@@ -59,17 +61,21 @@ def loop_that_starts_twice(scheduler, first_items, second_items):
 async def test_a_loop_whose_items_have_moved_fails_before_it_gets_an_answer(scheduler, items):
     seen = loop_that_starts_twice(scheduler, items, items[::-1])
 
-    with pytest.raises(TaskFailed, match=r"have moved.*durable\(context, NAME\)"):
+    with pytest.raises(TaskFailed, match=r"a__start.*durable\(context, NAME\)"):
         await run(scheduler, "twice")
     assert len(seen) == 1
 
 
-@pytest.mark.parametrize("before, after", [("A B C", "B C"), ("A B", "Z A B"), ("A + B + C", "A + C + B")])
-async def test_a_loop_fails_if_an_item_was_removed_or_inserted(scheduler, before, after):
-    loop_that_starts_twice(scheduler, runs_of(before), runs_of(after))
+@pytest.mark.parametrize(
+    "before, after",
+    [("A B C", "B C"), ("A B", "Z A B"), ("A B", "B"), ("A", "B C"), ("A B", "A C"), ("week1 week2", "week2 week2")],
+)
+async def test_a_loop_fails_if_a_prompt_has_changed(scheduler, before, after):
+    seen = loop_that_starts_twice(scheduler, runs_of(before), runs_of(after))
 
-    with pytest.raises(TaskFailed, match="have moved"):
+    with pytest.raises(TaskFailed, match=r"'a__start(#2)?' shares its name.*durable\(context, NAME\)"):
         await run(scheduler, "twice")
+    assert len(seen) == 1
 
 
 @pytest.mark.parametrize(
@@ -81,22 +87,12 @@ async def test_a_loop_fails_if_an_item_was_removed_or_inserted(scheduler, before
         pytest.param("3 7", "7 7 3", id="count that returns"),
     ],
 )
-async def test_a_loop_with_live_data_in_its_prompts_resumes(scheduler, before, after):
-    seen = loop_that_starts_twice(scheduler, runs_of(before), runs_of(after))
+async def test_a_loop_with_live_data_in_its_deps_resumes(scheduler, before, after):
+    seen = loop_that_starts_twice(scheduler, *([("Go", deps) for deps in items.split()] for items in (before, after)))
 
     await run(scheduler, "twice")
 
-    assert seen[1][: len(seen[0])] == before.split()
-
-
-@pytest.mark.parametrize("after, is_logged", [("B", True), ("B C", True), ("A B", False), ("X Y", False)])
-async def test_a_move_that_looks_like_a_clock_is_logged(scheduler, caplog, after, is_logged):
-    WARNED.clear()
-    loop_that_starts_twice(scheduler, runs_of("A B"), runs_of(after))
-
-    await run(scheduler, "twice")
-
-    assert ("the prompt that another run of that agent had" in caplog.text) == is_logged
+    assert len(seen[1]) == len(after.split())
 
 
 @pytest.mark.parametrize("after, is_logged", [(("B", 1), True), (("A", 1), False), (("A", 2), False)])
@@ -110,13 +106,15 @@ async def test_a_run_with_the_answers_to_another_prompt_is_logged(scheduler, cap
     assert ("although the user's prompt has changed" in caplog.text) == is_logged
 
 
-async def test_a_run_without_a_prompt_follows_one_that_an_older_release_began(scheduler):
+async def test_a_run_without_a_prompt_follows_one_that_an_older_release_began(scheduler, monkeypatch):
     agent = Agent(FunctionModel(lambda *_: ModelResponse([TextPart("done")])), name="a", capabilities=[Durability()])
     releases = iter(["0.13.0", "current"])
 
     async def function(context):
         if next(releases) == "0.13.0":
+            monkeypatch.setattr(journal, "digests_of_step", lambda *_: Digests(digest_of((), "")))
             return await context.step("a__start", lambda: {"at": "2027-01-04T09:30:00Z"})
+        monkeypatch.undo()
         with durable(context):
             await agent.run("Refund A1")
             return (await agent.run(message_history=[ModelRequest.user_text_prompt("Go on")])).output

@@ -888,6 +888,13 @@ def test_the_inbox_approves_and_rejects_functions_and_steps(served, page):
     assert finished(http, f"/runs/{bad}")["state"] == "cancelled"
 
 
+def test_an_approval_shows_the_end_of_a_very_long_text(served, page):
+    key = served.new_key(unique(), "submitter")
+    submit(served.client(key), "refund", {"order": "word " * 30_000 + "to a rival"})
+    sign_in(page, key, "#/approvals")
+    expect(open_card(page, "amount")).to_contain_text("to a rival")
+
+
 def test_a_late_approval_does_not_answer_the_next_question(served, page):
     key = served.new_key(unique(), "submitter")
     http = served.client(key)

@@ -105,9 +105,12 @@ def test_an_ordinary_function_has_the_same_timeline(page, key, http):
     expect(labels(page)).to_have_text(["count", "pause", "ask", "go"])
     expect(page.locator(".run-timeline button").nth(2)).to_contain_text("0.14 USD")
     expect(page.locator(".row-links a")).to_have_count(2)
-    press(page, "Reject")
+    expect(page.get_by_role("button", name="Approve")).to_be_visible()
+    # The wait shows nothing, so its function would continue after a rejection too.
+    assert page.get_by_role("button", name="Reject").count() == 0
+    press(page, "Approve")
     shows_state(page, "succeeded")
-    expect(page.locator(".reply")).to_contain_text("approvedfalse")
+    expect(page.locator(".reply")).to_contain_text("approvedtrue")
 
 
 def test_parallel_conversations_are_told_apart(page, key, http):

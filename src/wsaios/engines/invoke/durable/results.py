@@ -18,6 +18,13 @@ from wsaios.kernel.functions.durable import StepError, StepRecord
 from wsaios.kernel.tasks.task import Failure
 
 
+class Rejection(dict[str, Any]):
+    """The data of an event whose ``approved`` is false. Unlike a plain dict, it doesn't pass ``if answer:``."""
+
+    def __bool__(self) -> bool:
+        return False
+
+
 def put_result(step: StepRecord, function: Callable[..., Any], value: object, writer: JsonWriter) -> None:
     """Put a function's result into its step, or an error if the result would not come back as it is."""
     data = writer.write(value, "its result")
@@ -71,12 +78,15 @@ def as_type(value: Any, kind: Any) -> Any:
 def data_of(event: str, step: StepRecord, kind: Any) -> Any:
     """Decode the data of the event that a wait has taken, as the type `kind`. Raise if it does not fit."""
     plain = msgspec.json.decode(step.result)
+    approved = plain.get("approved") if isinstance(plain, dict) else None
+    if kind is bool and isinstance(approved, bool):
+        return approved
     value = as_type(plain, kind)
     if step.hints:
         hint = decode_value_hints(step.hints)
         value = restored(value, plain, members(kind), hint)
         warn_of_set_fields(f"the event {event!r}", now_set(unset_in_hint(hint, plain), value))
-    return value
+    return Rejection(value) if approved is False and type(value) is dict else value
 
 
 def _name_of(function: Callable[..., Any]) -> str:

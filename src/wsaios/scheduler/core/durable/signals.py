@@ -1,6 +1,7 @@
 """How the events that are sent to a durable function are stored until one of its ``wait_for`` steps takes them.
 
 A stored event is called a *signal*. Its record key has the task's id, the event's name and its time of arrival.
+If only one wait may take it, the key has the name of that step in place of the time.
 """
 
 import re
@@ -12,6 +13,8 @@ from wsaios.kernel.functions.durable import MAX_SIGNALS, SIGNALS, end_of, prefix
 from wsaios.kernel.ports.ledger import RecordsBetween
 
 _END_OF_NAME: Final = "\x1f"
+_BEFORE_STEP: Final = "~"
+"""It sorts after the digits of a time."""
 
 
 class StoredSignal(msgspec.Struct, array_like=True):
@@ -19,7 +22,7 @@ class StoredSignal(msgspec.Struct, array_like=True):
 
     Attributes:
         hints: As in `StepRecord`.
-        answers_one_wait: Its sender named the wait that it answers.
+        answers_one_wait: No other wait than the one that it was sent to may take it.
     """
 
     at_us: int
@@ -38,6 +41,16 @@ def signal_prefix(task: int, event: str) -> str:
     return f"{prefix_of(task)}{event}{_END_OF_NAME}"
 
 
+def addressed_key(task: int, event: str, step: str) -> str:
+    """Return the key of the event that only the wait with this stored name may take."""
+    return f"{signal_prefix(task, event)}{_BEFORE_STEP}{step}"
+
+
+def is_addressed(key: str) -> bool:
+    """Return whether a key is an `addressed_key`."""
+    return _END_OF_NAME + _BEFORE_STEP in key
+
+
 def event_in(key: str) -> str:
     """Return the name of the event that has this key."""
     return key.partition("/")[2].partition(_END_OF_NAME)[0]
@@ -53,8 +66,13 @@ def idempotency_record(task: int, event: str, idempotency_key: str) -> str:
     return f"{prefix_of(task)}\x1e{event}{_END_OF_NAME}{idempotency_key}"
 
 
+def shown_record(task: int, event: str) -> str:
+    """Return the record key of the fingerprint of what the waits for an event have shown. It outlasts a replay."""
+    return f"{prefix_of(task)}\x1d{event}{_END_OF_NAME}"
+
+
 def all_signals(task: int) -> RecordsBetween:
-    """Return the query for a task's events, without their idempotency keys."""
+    """Return the query for a task's events, without the other records of their collection."""
     return msgspec.structs.replace(first_signal_after(task, ""), limit=MAX_SIGNALS)
 
 

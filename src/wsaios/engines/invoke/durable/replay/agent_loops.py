@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from typing import Final
 
-from wsaios.engines.invoke.durable.replay.loops import digest_of, loop_item
+from wsaios.engines.invoke.durable.replay.digests import digest_of
+from wsaios.engines.invoke.durable.replay.loops import loop_item
 from wsaios.kernel.functions.durable import StepRecord
 
 _NO_INPUTS: Final = digest_of((), "")
@@ -24,12 +25,6 @@ class AgentLoops:
         self._gained: set[tuple[str, str]] = set()
         """The inputs that those runs have now."""
         self._live_loops: set[str] = set()
-
-    def may_have_shifted(self, name: str, inputs: str, stored: StepRecord | None) -> bool:
-        """Return whether a stored run now has another run's inputs. Either a move or live data can cause that."""
-        if stored is None or {inputs, stored.arguments} & {"", _NO_INPUTS}:
-            return False
-        return inputs != stored.arguments and loop_item(name, inputs) in self._stored
 
     def has_shifted(self, name: str, inputs: str, stored: StepRecord | None) -> bool:
         """Note that a run begins, and return whether the items of its loop have moved. `inputs` is a hash."""

@@ -7,10 +7,10 @@ const MAX_FIELDS = 50;
 
 export const isObject = (value) =>
   value !== null && typeof value === "object" && !Array.isArray(value) && !JSON.isRawJSON?.(value);
-const block = (value) => h("pre", {}, shortened(text(value, 2), MAX_CHARS));
 
-/** Show an object as a list of its fields, and any other value as it is. */
-export function valueView(value) {
+/** Show an object as a list of its fields, and any other value as it is. Very long texts are cut, unless `inFull`. */
+export function valueView(value, { inFull = false } = {}) {
+  const block = (part) => h("pre", {}, inFull ? text(part, 2) : shortened(text(part, 2), MAX_CHARS));
   const fields = isObject(value) ? Object.entries(value) : [];
   if (!fields.length || fields.length > MAX_FIELDS) return block(value);
   return h(

@@ -74,12 +74,12 @@ function answerView(entry, tools) {
 function question({ show, tool, state }) {
   const isOnlyCall = tool && isObject(show) && Object.keys(show).every((name) => ["tool", "arguments"].includes(name));
   const shown = isOnlyCall ? (show.arguments ?? null) : show;
-  return shown !== null && (state === "waiting" ? valueView(shown) : briefValue(shown));
+  return shown !== null && (state === "waiting" ? valueView(shown, { inFull: true }) : briefValue(shown));
 }
 
 function waitView(entry, task, status) {
   if (entry.event) {
-    const wait = taskWait({ task, event: entry.event, since: entry.started_at });
+    const wait = taskWait({ task, event: entry.event, step: entry.name, since: entry.started_at, show: entry.show });
     const { element } = answerButtons(wait, status);
     return [question(entry), entry.due_at && note(t("Until {0}", moment(entry.due_at))), element];
   }

@@ -1,0 +1,51 @@
+"""Give a step whose name repeats its stored outcome only if it has the same explicit arguments."""
+
+from collections.abc import Container
+
+from wsaios.engines.invoke.durable.names import StepNames
+from wsaios.engines.invoke.durable.step_errors import StepErrors
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.durable import StepRecord
+
+
+class RepeatedSteps:
+    """Checks the steps of one call. A name that is used once identifies its step, whose arguments may then change.
+
+    Attributes:
+        failure: The first error that was raised. It fails the task even if the function catches it, as a loop does
+            that goes on after an item has failed.
+    """
+
+    def __init__(self, names: StepNames, errors: StepErrors) -> None:
+        self.failure: Exception | None = None
+        self._names = names
+        self._errors = errors
+        self._changed: set[str] = set()
+        """The steps whose arguments have changed, and whose names have not repeated so far."""
+
+    def check_reached(self, name: str) -> None:
+        """Raise a final error if a step repeats the name of one whose arguments have changed."""
+        if self._changed and (first := self._names.first_of(name)) in self._changed:
+            raise self._fail(first)
+
+    def check_outcome(self, step: StepRecord, fingerprint: str, earlier: Container[str]) -> None:
+        """Raise a final error if a step's name repeats, and it was stored for other arguments.
+
+        `earlier` has the names of the stored steps. A step without a fingerprint is not compared.
+        """
+        if not (fingerprint and step.fingerprint) or fingerprint == step.fingerprint:
+            return
+        if self._names.first_of(step.name) != step.name or f"{step.name}#2" in earlier:
+            raise self._fail(step.name)
+        self._changed.add(step.name)
+
+    def _fail(self, name: str) -> Exception:
+        reason = (
+            f"the step {name!r} shares its name with others, and had other arguments before the function started "
+            "again, so its stored outcome may be another item's. Name each step after its item, or get the items and "
+            "other changing values in a step. Then replay the task. If the arguments still differ, pass "
+            f"`--from` with {name!r}, which runs that step and the later ones again"
+        )
+        error = self._errors.final(InvalidInput("name", reason), "")
+        self.failure = self.failure or error
+        return error

@@ -1,0 +1,67 @@
+"""Decide which open wait an event answers.
+
+A wait that shows something asks a question. Once a task has shown different things for one event, a plain event could
+be a second click on an earlier question. Such a wait therefore `needs_key`: it takes only an event that was addressed
+to it while it was open.
+"""
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.ports.durable_events import DeliverSignal
+
+SEVERAL: Final = b"several"
+"""Takes the place of the fingerprint in a `shown_record`, once the waits for its event have shown different things."""
+
+
+class OpenWait(msgspec.Struct):
+    """A `WaitView` whose `show` is not decoded. A wait is listed only until it has an answer."""
+
+    event: str
+    show: msgspec.Raw
+    since: datetime
+    timeout_at: datetime | None
+    step: str = ""
+    needs_key: bool = False
+
+
+class NotAnAnswer(Exception):  # it is a verdict
+    """An event is refused. The argument says why."""
+
+
+def addressed_wait(event: DeliverSignal, waits: Sequence[OpenWait], now: datetime) -> OpenWait | None:
+    """Return the only wait that may take an event, or None if any wait for that event may.
+
+    Raises:
+        NotAnAnswer: the wait that it names by `since` is not open, or it doesn't say which question it answers.
+    """
+    candidates = [wait for wait in waits if event.event in {wait.event, wait.step}]
+    if event.since is not None:
+        candidates = [wait for wait in candidates if wait.since == event.since and (wait.timeout_at or now) >= now]
+        if not candidates:
+            reason = f"it has no unanswered wait for {event.event!r} that began at {event.since.isoformat()}"
+            raise NotAnAnswer(reason)
+    named = next((wait for wait in candidates if wait.step == event.event), None)
+    if event.since is None and not any(wait.needs_key for wait in candidates):
+        # Messages stay in their queue, so that the next wait gets one whose own wait was cancelled.
+        names_question = named is not None and named.step != named.event and bytes(named.show) != b"null"
+        return named if names_question else None
+    if named is not None:
+        return named
+    steps = " or ".join(repr(wait.step) for wait in candidates)
+    if len(candidates) > 1:
+        reason = f"several of its waits could take {event.event!r}; to answer one, send {steps}"
+        raise NotAnAnswer(reason)
+    if event.since is None and not event.key:
+        reason = (
+            f"it now asks another question, and this event may be meant for an earlier one; to answer, send {steps}, "
+            f"or {event.event!r} with a new idempotency key"
+        )
+        raise NotAnAnswer(reason)
+    return candidates[0]
+
+
+decode_open_wait: Final = msgspec.json.Decoder(OpenWait).decode

@@ -1,0 +1,188 @@
+"""A wait that shows something else than an earlier one takes only an answer that was sent for it."""
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+
+import pytest
+
+from tests.integration.engines.durable.conftest import LIMIT_S, suspended
+from tests.integration.engines.durable.helpers import has_step, log_reader
+from tests.polling import eventually
+from wsaios import Context, GiveUp, RetryAfter
+from wsaios.kernel.errors import NotPossible, TaskFailed
+from wsaios.scheduler.requests import ListWaits, SignalTask
+
+DROPPED = "sent before it asked are dropped"
+
+
+async def asking(scheduler, *shows, **options):
+    async def ask(context: Context):
+        return [await context.wait_for("approval", show=show) for show in shows]
+
+    scheduler.add_handler("ask", ask)
+    return await scheduler.submit("ask", **options)
+
+
+async def open_waits(scheduler, count=1):
+    read = partial(scheduler._send, ListWaits("", "", 10))  # noqa: SLF001  # as REST does
+    return await eventually(read, lambda waits: len(waits) == count)
+
+
+async def send_since(scheduler, task, event, data, wait):
+    await scheduler._send(SignalTask(task.number, event, data, since=wait.since))  # noqa: SLF001  # as REST does
+
+
+@pytest.mark.parametrize("way", ["key", "name", "since"])
+async def test_a_second_click_is_refused_and_an_answer_to_the_second_question_is_taken(scheduler, way):
+    task = await asking(scheduler, 5, 5000)
+    await task.signal("approval", "first", idempotency_key="first")
+    await has_step(task, "approval#2", "waiting")
+    [wait] = await open_waits(scheduler)
+    assert (wait.step, wait.needs_key) == ("approval#2", True)
+
+    with pytest.raises(NotPossible, match="send 'approval#2', or 'approval' with a new idempotency key"):
+        await task.signal("approval", "second click")
+    assert (await task.signal("approval", "first", idempotency_key="first")).repeated
+    if way == "key":
+        assert (await task.signal("approval", "second", idempotency_key="second")).awaited is True
+    elif way == "name":
+        assert (await task.signal("approval#2", "second")).awaited is True
+    else:
+        await send_since(scheduler, task, "approval", "second", wait)
+
+    assert await task.result(LIMIT_S) == ["first", "second"]
+
+
+async def test_events_that_came_before_a_new_question_are_dropped_even_with_a_key(scheduler, capfd):
+    read_log = log_reader(capfd)
+    task = await asking(scheduler, 5, 5000, None, delay_s=0.3)
+    for key in None, None, "another key":
+        await task.signal("approval", "early", idempotency_key=key)
+
+    await has_step(task, "approval#2", "waiting")
+    await eventually(lambda: DROPPED in read_log())
+    await task.signal("approval#2", "second")
+    await has_step(task, "approval#3", "waiting")
+    await task.signal("approval", "third")
+
+    assert await task.result(LIMIT_S) == ["early", "second", "third"]
+
+
+@pytest.mark.parametrize("shows", [(None, None), (None, 5), (5, None), ({"a": 1, "b": 2}, {"b": 2, "a": 1})])
+async def test_waits_that_ask_no_new_question_take_queued_events(scheduler, shows):
+    task = await asking(scheduler, *shows)
+    for data in 1, 2:
+        await task.signal("approval", data)
+
+    assert await task.result(LIMIT_S) == [1, 2]
+
+
+async def test_a_question_that_returns_after_another_needs_a_key_too(scheduler):
+    task = await asking(scheduler, 5, 5000, 5)
+    for name, following in ("approval", "approval#2"), ("approval#2", "approval#3"):
+        await task.signal(name, True)
+        await has_step(task, following, "waiting")
+
+    with pytest.raises(NotPossible, match="another question"):
+        await task.signal("approval", True)
+
+
+async def test_a_question_inside_a_finished_step_still_counts_after_a_restart(scheduler):
+    async def ask(context: Context):
+        await context.step("first", context.wait_for, "approval", show=5)
+        await context.wait_for("night")
+        await context.wait_for("approval", show=5000)
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    for _ in range(2):
+        await task.signal("approval", True)
+    await suspended(task)
+    await task.signal("night")
+
+    await has_step(task, "approval", "waiting")
+
+
+async def test_a_late_answer_does_not_reach_the_question_after_a_timeout(scheduler):
+    async def ask(context: Context):
+        with suppress(TimeoutError):
+            await context.wait_for("approval", timeout_s=0, show=5)
+        await context.wait_for("approval", show=5000)
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    await has_step(task, "approval#2", "waiting")
+
+    with pytest.raises(NotPossible, match="another question"):
+        await task.signal("approval", True)
+
+
+async def test_a_replay_from_the_proposal_does_not_take_a_second_click_on_the_old_one(scheduler):
+    amounts = iter([5, 5000])
+
+    async def ask(context: Context):
+        amount = await context.step("propose", next, amounts)
+        answer = await context.wait_for("approval", show=amount)
+        if amount == 5:
+            raise GiveUp(answer)
+        return answer
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask", delay_s=0.3)
+    for _ in range(2):
+        await task.signal("approval", "old")
+    with pytest.raises(TaskFailed):
+        await task.result(LIMIT_S)
+
+    await scheduler.replay(task.id, from_step="propose")
+    await has_step(task, "approval", "waiting")
+    await task.signal("approval", "new")
+
+    assert await scheduler.result(task.id, timeout_s=LIMIT_S) == "new"
+
+
+async def test_an_answer_is_for_its_wait_even_before_a_new_start_has_reached_that_wait(scheduler):
+    starts = 0
+    restarted = asyncio.Event()
+    may_continue = asyncio.Event()
+
+    async def ask(context: Context):
+        nonlocal starts
+        starts += 1
+        if starts == 2:
+            restarted.set()
+            await may_continue.wait()
+        await context.wait_for("approval", show=5)
+        answer = asyncio.create_task(context.wait_for("approval", show=5000))
+        if starts == 1:
+            await has_step(task, "approval#2", "waiting")
+            raise RetryAfter(0)
+        return await answer
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    await task.signal("approval", "first")
+    await restarted.wait()
+
+    with pytest.raises(NotPossible, match="another question"):
+        await task.signal("approval", "second click")
+    assert (await task.signal("approval#2", "second")).awaited is True
+    may_continue.set()
+    assert await task.result(LIMIT_S) == "second"
+
+
+async def test_parallel_questions_with_one_event_each_get_their_own_answer(scheduler):
+    async def ask(context: Context):
+        return await asyncio.gather(*(context.step(name, context.wait_for, "approval", show=name) for name in "ab"))
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    first, second = await open_waits(scheduler, 2)
+
+    with pytest.raises(NotPossible, match="send 'a/approval' or 'b/approval'"):
+        await task.signal("approval", "either", idempotency_key="key")
+    await send_since(scheduler, task, second.step, "for b", second)
+    await task.signal(first.step, "for a")
+
+    assert await task.result(LIMIT_S) == ["for a", "for b"]
