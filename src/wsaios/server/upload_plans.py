@@ -155,6 +155,7 @@ def _request(form: UploadForm, registry: Registry) -> BatchRequest:
         raise InvalidInput(option("expect"), reason, code="conflict")
     options |= {"model": name} if is_model else {"handler": form.handler}
     options |= {name: getattr(form, name) for name in ("reading", "then", "attach", "limit", "sample", "expect")}
+    options["literal_braces"] = form.literal_braces
     options |= {"source": "", "out": "", "mapping": dict(form.mapping.pairs)}
     return BatchRequest(**check_options(options, BatchRequest))
 

@@ -1,72 +1,59 @@
 """Detect the encoding of a text file, and convert it to UTF-8."""
 
 import codecs
-import re
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
+from wsaios.kernel.codec.text import common_prefix
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.message import ANY_VALUE, option
+from wsaios.kernel.message import ANY_VALUE, joined, option
+from wsaios.tables.formats.chunks import WIDE_BOMS
 from wsaios.tables.formats.rows import Findings
 
 _SAMPLE_BYTES: Final = 1 << 16
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
-# Without a byte order mark, the positions of NUL in the first ASCII characters tell.
-_WIDE_STARTS: Final = (
-    (re.compile(rb"[^\0]\0\0\0"), "utf-32-le"),
-    (re.compile(rb"\0\0\0[^\0]"), "utf-32-be"),
-    (re.compile(rb"[^\0]\0"), "utf-16-le"),
-    (re.compile(rb"\0[^\0]"), "utf-16-be"),
-)
-_NON_ASCII: Final = re.compile(r"[^\0-\x7f]")
-# The punctuation and the 3,755 most common characters of GB 2312, or a four-byte character such as an emoji.
-_COMMON_CHINESE: Final = re.compile(rb"[\xa1-\xa3\xb0-\xd7][\xa1-\xfe]|.{4}", re.DOTALL)
-_PAIR_IN_WORD: Final = re.compile(rb"(?<=[A-Z])[\xc0-\xd6][\xc0-\xdd](?=[A-Z])")
-_KOREAN: Final = re.compile(r"[가-힣]{10}|[가-힣]{2} [가-힣]")
-_WESTERN_CHARACTER: Final = "[À-ÿŒœ‘’“”„–—…€£¥°«»§©®™·•¿¡µ±¼½¾²³ªº´\u00a0]"  # noqa: RUF001 - cp1252's punctuation
-# Western text has such characters singly, or a few in a row inside or beside a word.
-_WESTERN: Final = re.compile(
-    rf"(?<![^\0-\x7f])(?:(?<=[A-Za-z0-9]){_WESTERN_CHARACTER}{{1,3}}|{_WESTERN_CHARACTER}{{1,3}}(?=[A-Za-z0-9])"
-    rf"|[«“¿¡]?{_WESTERN_CHARACTER}[»”…]?)(?![^\0-\x7f])"
-)
-_MIN_SHARE: Final = 0.75
+_UNICODE: Final = ("utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
+_EAST_ASIAN: Final = ("gb18030", "big5", "cp932", "euc-jp", "cp949")
+_OFFERED: Final = (*_UNICODE, *_EAST_ASIAN, "cp1250", "cp1251", "cp1252", "cp1253", "cp1254")
+"""With more encodings to choose from, chardet often misreads Western text that has only a few accents."""
+_WESTERN: Final = "cp1252"
+_LIKE_WESTERN: Final = frozenset({"cp1250", "cp1254"})
+"""The encodings that a few accented words cannot tell from cp1252."""
+_EXAMPLE_CHARS: Final = 30
+_CHARS_BEFORE: Final = 10
 
 
-def detect_encoding(chunks: Iterable[bytes], source: str, findings: Findings) -> str:
+def detect_encoding(chunks: Iterable[bytes], source: str, findings: Findings, *, earlier_rules: bool = False) -> str:
     """Return the encoding of a file, and note it unless it is UTF-8. Reads on until it has seen enough non-ASCII text.
 
+    It is UTF-8 if at least half of the non-ASCII lines are valid in that, and otherwise chardet decides.
+    See `Table` for `earlier_rules`.
+
     Raises:
-        InputError: the text is not UTF-8 or UTF-16, and does not look like GB18030 or cp1252.
+        InputError: the data is no text, or may as well be cp1252 as cp1250 or cp1254.
     """
-    rest = iter(chunks)
-    head = next(rest, b"")
-    if marked := _marked(head):
-        if marked != "utf-8":
-            findings.add("encoding", f"the encoding is {marked.upper()}")
-        return marked
-    lines = _non_ascii_lines(chain((head,), rest))
-    invalid = [line for line in lines if not _is_utf8(line)]
-    # Other encodings are rarely valid UTF-8, so this is UTF-8 with a damaged line, which the reader will name.
-    if len(invalid) * 2 <= len(lines):
+    if (sample := _sample_unless_utf8(chunks)) is None:
         return "utf-8"
-    if b"\0" in head:
+    import chardet  # noqa: PLC0415 - slow to import, and rarely needed
+
+    encoding = chardet.detect(sample, include_encodings=_OFFERED, compat_names=False)["encoding"]
+    if encoding in _UNICODE:
+        findings.add("encoding", f"the encoding is {encoding.upper()}")
+        return encoding
+    if encoding is None or b"\0" in sample:
         remedy = "save it as CSV, or name its " + option("format") + " or " + option("encoding")
         raise InputError(source, "", "this is not a text file; " + remedy)
-    encoding = likely_encoding(b"\n".join(lines))
-    if encoding not in {"gb18030", "cp1252"}:
-        guess = f"may be {encoding}; if so, add " if encoding else "is unknown; add "
-        remedy = option("encoding", encoding or ANY_VALUE) + ", or save the file as UTF-8"
-        raise InputError(source, "", f"the text is not UTF-8, and its encoding {guess}" + remedy)
-    text = invalid[0].decode(encoding, "replace")
-    start = max(0, next(_NON_ASCII.finditer(text)).start() - 10)
-    example = text[start : start + 30]
+    if encoding in _LIKE_WESTERN:
+        if not earlier_rules:
+            _refuse_if_ambiguous(sample, encoding, source)
+        encoding = _WESTERN
+    elif encoding not in {"gb18030", _WESTERN}:
+        if earlier_rules:  # which knew only these two
+            encoding = _WESTERN if encoding.startswith("cp125") else "gb18030"
+        else:
+            findings.mark_changed("encoding")
+    text = sample.decode(encoding, "replace")
+    example = _example(text, next((at for at, character in enumerate(text) if not character.isascii()), 0))
     findings.guessed_encoding = (encoding, example)
     findings.add(
         "encoding", f"read as {encoding}, as in {example!r}; if that is wrong, add " + option("encoding", ANY_VALUE)
@@ -74,29 +61,39 @@ def detect_encoding(chunks: Iterable[bytes], source: str, findings: Findings) ->
     return encoding
 
 
-def likely_encoding(data: bytes) -> str | None:
-    """Return the likely encoding of text that is not UTF-8, or None if there is none."""
-    if marked := _marked(data):
-        return marked
-    data = b"\n".join(_non_ascii_lines([data]))
-    # charset-normalizer needs a few hundred characters, so the two most common cases are recognized directly.
-    if _KOREAN.search(korean := data.decode("euc_kr", "replace")) and not re.search("[一-鿿\ufffd]", korean[:-1]):
-        return "cp949"
-    chinese = _NON_ASCII.findall(data.decode("gb18030", "replace").removesuffix("\ufffd"))
-    common = sum(
-        bool(_COMMON_CHINESE.fullmatch(character.encode("gb18030"))) for character in chinese if character != "\ufffd"
-    )
-    # Two accented capitals inside a word, as in DESCRIÇÃO, are also one common Chinese character.
-    common -= len(_PAIR_IN_WORD.findall(data))
-    if chinese and common >= _MIN_SHARE * len(chinese):
-        return "gb18030"
-    western = data.decode("cp1252", "replace")
-    if sum(map(len, _WESTERN.findall(western))) >= _MIN_SHARE * len(_NON_ASCII.findall(western)):
-        return "cp1252"
-    from charset_normalizer import from_bytes  # noqa: PLC0415 - slow to import, and rarely needed
+def _sample_unless_utf8(chunks: Iterable[bytes]) -> bytes | None:
+    """Return the first non-ASCII lines, or the start of what may be UTF-16 or UTF-32, or None for UTF-8."""
+    rest = iter(chunks)
+    head = next(rest, b"")
+    if head.startswith(codecs.BOM_UTF8):
+        return None
+    if head.startswith(WIDE_BOMS) or b"\0" in head[:2]:
+        return head[:_SAMPLE_BYTES]
+    lines = _non_ascii_lines(chain((head,), rest))
+    # Other encodings are rarely valid UTF-8, so this is UTF-8 with a damaged line, which the reader will name.
+    if 2 * sum(map(_is_utf8, lines)) >= len(lines):
+        return None
+    return (head if b"\0" in head else b"\n".join(lines))[:_SAMPLE_BYTES]
 
-    best = from_bytes(data, cp_isolation=["gb18030", "big5", "cp932", "euc_jp", "cp949", "cp1251", "cp1250"]).best()
-    return None if best is None else best.encoding
+
+def _refuse_if_ambiguous(sample: bytes, encoding: str, source: str) -> None:
+    """Raise `InputError` with the first place that reads differently in this encoding and in cp1252, if any does."""
+    detected = sample.decode(encoding, "replace")
+    western = sample.decode(_WESTERN, "replace")
+    if detected == western:
+        return
+    at = len(common_prefix(detected, western))
+    readings = (
+        f"if it says {_example(text, at)!r}, add " + option("encoding", name)
+        for name, text in ((encoding, detected), (_WESTERN, western))
+    )
+    raise InputError(source, "", f"the text may be {encoding} or {_WESTERN}; " + joined("; ", readings))
+
+
+def _example(text: str, at: int) -> str:
+    """Return some of the line around a position."""
+    start = max(text.rfind("\n", 0, at) + 1, at - _CHARS_BEFORE)
+    return text[start : start + _EXAMPLE_CHARS].partition("\n")[0]
 
 
 def as_utf8(chunks: Iterable[bytes], encoding: str, source: str) -> Iterator[bytes]:
@@ -120,11 +117,6 @@ def as_utf8(chunks: Iterable[bytes], encoding: str, source: str) -> Iterator[byt
             raise InputError(source, f"line {line}", reason) from error
         line += data.count(b"\n")
         yield data
-
-
-def _marked(head: bytes) -> str | None:
-    marked = (encoding for mark, encoding in _MARKS if head.startswith(mark))
-    return next(chain(marked, (encoding for start, encoding in _WIDE_STARTS if start.match(head))), None)
 
 
 def _non_ascii_lines(chunks: Iterable[bytes]) -> list[bytes]:

@@ -19,8 +19,8 @@ def test_a_workflow_in_any_unicode_encoding_is_read(tmp_path, encoding):
 @pytest.mark.parametrize(
     "name, data, cause",
     [
-        ("f.yaml", FLOW.format("你好").encode("gbk"), "looks like GB18030.*save it as UTF-8"),
-        ("f.yaml", FLOW.format("Général").encode("cp1252"), "looks like Windows-1252"),
+        ("f.yaml", FLOW.format("你好").encode("gbk"), "is not valid UTF-8; save the file as UTF-8"),
+        ("f.yaml", FLOW.format("Général").encode("cp1252"), "is not valid UTF-8"),
         ("f.yaml", b"steps:\n\t- id: a", "a tab is used"),
         ("f.yaml", b"steps:\n  - id: a\n\thandler: b", "a tab is used"),
         ("f.yaml", FLOW.format("Translate: good morning").encode(), "contains ': ' .* needs quotes"),

@@ -141,9 +141,13 @@ def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
         ("今天天气怎么样？", "gb18030"),
         ("你好", "gb18030"),
         ("It’s 5 €", "cp1252"),
-        ("DESCRIÇÃO", "cp1252"),
+        ("DESCRIÇÃO DO PRODUTO, PREÇO E OBSERVAÇÕES", "cp1252"),
         ("«À bientôt»", "cp1252"),
         ("Größe, informação", "cp1252"),
+        ("Müller", "cp1252"),
+        ("Какая сегодня погода?", "cp1251"),
+        ("今日の天気はどうですか", "cp932"),
+        ("오늘 날씨 어때요", "cp949"),
     ],
 )
 def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encoding):
@@ -153,13 +157,30 @@ def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encodin
 
 
 @pytest.mark.parametrize(
-    "text, encoding",
-    [("Какая сегодня погода?", "cp1251"), ("今日の天気はどうですか", "cp932"), ("오늘 날씨 어때요", "cp949")],
+    "text, encoding, western",
+    [
+        ("Bardzo miła obsługa", "cp1250", "Bardzo mi³a obs³uga"),
+        ("Ürün kırık çıktı", "cp1254", "Ürün kýrýk çýktý"),  # noqa: RUF001 - Turkish
+    ],
 )
-def test_another_encoding_needs_the_option(text, encoding):
-    with pytest.raises(InputError, match=r"not UTF-8.*encoding="):
-        opened(text.encode(encoding), "in.txt")
-    assert values(opened(text.encode(encoding), "in.txt", encoding=encoding)) == [{"prompt": text}]
+def test_an_encoding_that_resembles_cp1252_needs_the_option(text, encoding, western):
+    data = f"plain\n{text}\n".encode(encoding)
+    with pytest.raises(InputError) as refusal:
+        opened(data, "in.txt")
+    assert f"""if it says '{text}', add encoding="{encoding}"; if it says '{western}', add""" in str(refusal.value)
+    assert values(opened(data, "in.txt", encoding=encoding))[1] == {"prompt": text}
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize("name", ["prompt", "内容"])
+def test_utf16_and_utf32_need_no_byte_order_mark(encoding, name):
+    data = f"{name},id\r\n物流太慢了,1\r\nGröße stimmt nicht,2\r\n".encode(encoding)
+    assert [row[name] for row in values(opened(data))] == ["物流太慢了", "Größe stimmt nicht"]
+
+
+def test_a_heading_that_is_also_valid_utf8_does_not_decide():
+    data = "状态\n物流太慢了\n商品有破损\n".encode("gbk")
+    assert values(opened(data)) == [{"状态": "物流太慢了"}, {"状态": "商品有破损"}]
 
 
 def test_utf8_with_a_damaged_line_is_not_taken_for_another_encoding():

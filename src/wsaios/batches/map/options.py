@@ -1,7 +1,7 @@
 """Turn the keyword arguments of `map` into a `BatchRequest`."""
 
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
@@ -23,7 +23,6 @@ from wsaios.definitions.credentials import CONNECTION_ADVICE, KEY_ADVICE, is_cre
 from wsaios.engines.invoke.code.code_digest import code_digest
 from wsaios.inference.answer_schema import answer_schema
 from wsaios.inference.endpoints.api_key import GivenKey
-from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.tables.files.opening import named_in
@@ -72,12 +71,6 @@ class MapCall(msgspec.Struct, frozen=True):
     given: dict[str, str]
     answer_class: AnswerClass | None = None
 
-    def warnings(self) -> Iterator[str]:
-        """Yield a warning if the class has validators, and the call does not say whether to run them."""
-        if self.answer_class is not None and self.answer_class.validators and self.run.validate is None:
-            validators = f"the validators of {self.answer_class.name} ({listed(self.answer_class.validators)})"
-            yield f"warning: {validators} do not run; to give the rows that they reject an error, add validate=True"
-
 
 def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
     """Return the call that these keyword arguments describe. None counts as not given.
@@ -111,7 +104,7 @@ def parse(source: str | tuple[str, ...], options: Mapping[str, Any]) -> MapCall:
 
 def _answer_class(schema: object, request: BatchRequest, run: RunOptions) -> AnswerClass | None:
     if is_pydantic_class(schema) and not request.then:
-        return AnswerClass(schema, validate=bool(run.validate))
+        return AnswerClass(schema, validate=run.validate is not False)
     if run.validate and request.then:
         raise no_effect("validate", "a later stage replaces the answers that the class describes; validate them there")
     if run.validate:

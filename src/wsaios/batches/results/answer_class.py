@@ -1,4 +1,4 @@
-"""Apply a pydantic class to finished answers: check their types, fill in defaults, and on request run its validators.
+"""Apply a pydantic class to finished answers: check their types, fill in defaults, and run its validators.
 
 This happens in the caller, after the answers are stored. A validator is code, so it cannot travel to a service, and a
 stricter class must not make anyone pay for an answer again.
@@ -36,7 +36,7 @@ class _StandIn:
 
 
 class AnswerClass:
-    """A pydantic class for the answers of a batch. `validators` has the names of those in it and its parts."""
+    """A pydantic class for the answers of a batch. Its validators run only with `validate`."""
 
     def __init__(self, kind: Any, *, validate: bool) -> None:
         import pydantic  # noqa: PLC0415  # no dependency, but the class has loaded it
@@ -44,7 +44,6 @@ class AnswerClass:
 
         self._core = pydantic_core
         self.name = kind.__name__
-        self.validators: dict[str, None] = {}
         adapter = pydantic.TypeAdapter(kind)
         if hasattr(adapter, "rebuild"):  # since pydantic 2.10
             adapter.rebuild()  # a class with `defer_build` has no core schema yet
@@ -78,7 +77,7 @@ class AnswerClass:
         return Failure("ValidationError", shortened("; ".join(problems)))
 
     def _without_validators(self, part: Any) -> Any:
-        """Return a copy of a core schema that checks only types and constraints, and note the validators it lacks."""
+        """Return a copy of a core schema that checks only types and constraints."""
         if isinstance(part, list | tuple):
             return type(part)(map(self._without_validators, part))
         if not isinstance(part, dict):
@@ -89,8 +88,7 @@ class AnswerClass:
         copy = {key: inner if key in _NO_SCHEMAS else self._without_validators(inner) for key, inner in part.items()}
         if kind == "default":
             copy["validate_default"] = False  # it may be an instance of a class that has a stand-in
-        if name := _validator_name(part):
-            self.validators[name] = None
+        if _calls_validator(part):
             return _without_function(copy)
         if _is_constraint_after_validator(part) and (first := _first_step(copy)):
             return _replaced(copy, first)
@@ -98,12 +96,6 @@ class AnswerClass:
 
     def _with_stand_in(self, record: dict[str, Any]) -> dict[str, Any]:
         original = record["cls"]
-        if record.get("post_init"):
-            for hook in ("model_post_init", "__post_init__"):
-                if name := _own_name(getattr(original, hook, None)):
-                    self.validators[name] = None
-        if record.get("custom_init"):
-            self.validators["__init__"] = None
         without_code = {key: inner for key, inner in record.items() if key not in {"post_init", "custom_init", "slots"}}
         return without_code | {"cls": type(original.__name__, (_StandIn,), {"__original__": original})}
 
@@ -127,9 +119,15 @@ class AnswerClass:
         return self._core.to_jsonable_python(default, fallback=unknown)
 
 
-def _validator_name(part: dict[str, Any]) -> str | None:
-    """Return the name of the user's validator that a core schema calls, or None."""
-    return _own_name(part["function"]["function"]) if part.get("type") in _FUNCTIONS else None
+def _calls_validator(part: dict[str, Any]) -> bool:
+    """Return whether a core schema calls a function of the user's, and not one that checks pydantic's own types."""
+    if part.get("type") not in _FUNCTIONS:
+        return False
+    function = part["function"]["function"]
+    while isinstance(function, partial):
+        function = function.func
+    module = getattr(function, "__module__", None) or ""
+    return module.partition(".")[0] not in _LIBRARIES
 
 
 def _first_step(part: dict[str, Any]) -> dict[str, Any] | None:
@@ -142,7 +140,7 @@ def _first_step(part: dict[str, Any]) -> dict[str, Any] | None:
 def _is_constraint_after_validator(part: dict[str, Any]) -> bool:
     """Return whether a core schema checks what a validator has returned, which is unknown without the validator."""
     first = _first_step(part)
-    return first is not None and (_validator_name(first) is not None or _is_constraint_after_validator(first))
+    return first is not None and (_calls_validator(first) or _is_constraint_after_validator(first))
 
 
 def _without_function(part: dict[str, Any]) -> dict[str, Any]:
@@ -193,13 +191,3 @@ def _by_key(record: _StandIn, answer: object) -> _Fields:
         keys = [key for key in (*getattr(alias, "choices", [alias]), name) if isinstance(key, str)]
         fields[next((key for key in keys if isinstance(answer, dict) and key in answer), keys[0])] = value
     return fields
-
-
-def _own_name(function: Any) -> str | None:
-    """Return the name of a function, unless pydantic has it for one of its own types."""
-    while isinstance(function, partial):
-        function = function.func
-    module = getattr(function, "__module__", None) or ""
-    if function is None or module.partition(".")[0] in _LIBRARIES:
-        return None
-    return str(getattr(function, "__name__", type(function).__name__))

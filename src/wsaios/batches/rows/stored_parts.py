@@ -12,6 +12,8 @@ PART_ID: Final = "$part"
 """The reserved column with a part's id, such as ``a.pdf#3``. It is the id column of the batch."""
 SPLIT: Final = "$split"
 """The reserved column with a `StoredPart`, and the key of a `StoredSplit` in the batch's metadata."""
+ON_CONFLICT: Final = ("fail", "first")
+"""The values of the option `conflicts`."""
 
 
 class StoredPart(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -43,6 +45,7 @@ class StoredSplit(msgspec.Struct, frozen=True):
         gives_passages: Whether the answers are vectors.
         has_schema: Whether they are labels or other values, and no free text.
         label_lists: The lists in an answer that have each item once.
+        keeps_first: Whether a row whose parts give different labels or values takes the first, and does not fail.
     """
 
     rows: int
@@ -50,6 +53,7 @@ class StoredSplit(msgspec.Struct, frozen=True):
     gives_passages: bool
     has_schema: bool
     label_lists: list[FieldPath]
+    keeps_first: bool = False
 
 
 def split_in(meta: Mapping[str, object]) -> StoredSplit | None:

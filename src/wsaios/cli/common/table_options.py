@@ -80,3 +80,18 @@ RereadOption = Annotated[
         "If any has, functions run again on every row.",
     ),
 ]
+ConflictsOption = Annotated[
+    str | None,
+    typer.Option(
+        "--conflicts",
+        metavar="fail|first",
+        help="If the parts of a split text give different labels or values, fail the row or keep the first answer.",
+    ),
+]
+LiteralBracesOption = Annotated[
+    bool,
+    typer.Option(
+        "--literal-braces",
+        help="Send {column} in a system message, or {{column}} in a prompt, as plain text instead of refusing it.",
+    ),
+]

@@ -33,4 +33,4 @@ def read_document(path: Path, source: str, max_bytes: int = 16 << 20) -> str:
     try:
         return data.decode(encoding_of(data)).replace("\r\n", "\n").replace("\r", "\n")
     except UnicodeDecodeError as error:
-        raise InputError(source, "", encoding_fault(data, error)) from None
+        raise InputError(source, "", encoding_fault(error)) from None

@@ -7,14 +7,20 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from wsaios.config.files.documents import read_document
+from wsaios.config.files.documents import read_bounded
 from wsaios.config.files.labels_header import codebook_note, doubtful_header_note, has_codebook_header, named_columns
 from wsaios.definitions.labels import check_labels, within_size
 from wsaios.kernel.errors import InputError, InvalidInput
+from wsaios.tables.documents.plain_text import decoded
+from wsaios.tables.formats.csv_layout import detect_layout
+from wsaios.tables.formats.csv_rows import records_of
+from wsaios.tables.formats.rows import Findings
 
+_MAX_BYTES: Final = 16 << 20
 # A colon needs a space after it, since labels such as ``DESC:manner`` and ``16:9`` have one inside.
 _SEPARATOR: Final = re.compile(r"\t|:(?:\s|$)|\uff1a")
 _QUOTED: Final = re.compile(r'"((?:[^"]|"")*)"\s*(?:[\t:]\s*(.*))?')
+_CSV_SEPARATORS: Final = re.compile(r"[,;\t]")
 _OTHER_SEPARATORS: Final = re.compile(r"[,;|]|\s[-=\u2013\u2014]\s")
 
 
@@ -23,13 +29,15 @@ class LabelsFile(NamedTuple):
 
     Attributes:
         labels: The description of each label.
-        note: Tells of a header that is skipped, or of a label that may be meant as one.
-        with_header: The labels if a codebook's header is one of them, as for releases up to 0.13.0.
+        notes: Tell of a guessed encoding, of a header that is skipped, and of a label that may be meant as one.
+        with_header: The labels if a codebook's header is one of them.
+        earlier: The labels that an unfinished batch of release 0.15.0 has for this file, if they are other ones.
     """
 
     labels: dict[str, str]
-    note: str = ""
+    notes: tuple[str, ...] = ()
     with_header: dict[str, str] | None = None
+    earlier: dict[str, str] | None = None
 
 
 def read_labels_file(name: str, folder: Path) -> LabelsFile:
@@ -40,45 +48,68 @@ def read_labels_file(name: str, folder: Path) -> LabelsFile:
     Raises:
         InputError: it cannot be read, or has no valid labels.
     """
-    try:
-        lines = read_document(folder / name, name).removeprefix("\ufeff").splitlines()
-    except OSError as error:
-        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
-    lines = [line.strip() for line in lines if line.strip(" \t,;\xa0") and not line.startswith(("# ", "```"))]
+    findings = Findings()
+    lines = _text_of(name, folder, findings).splitlines()
+    lines = [line for line in lines if line.strip(" \t,;\xa0") and not line.startswith(("# ", "```"))]
     try:
         within_size(name, (("", None) for _ in lines))
-        if name.lower().endswith(".csv"):
-            rows = _csv_rows(lines)
-            return _labels_in(name, rows, rows)
-        cells = [[cell.strip(' "') for cell in line.split("\t")] for line in lines]
-        return _labels_in(name, _text_rows(lines), cells)
+        file = _labels_in(name, *_rows_and_cells(name, lines))
     except InvalidInput as error:
         raise InputError(name, "", error.reason) from None
     except csv.Error as error:
         raise InputError(name, "", f"this is not valid CSV: {error}") from None
+    notes = [note for note in file.notes if note]
+    if findings.guessed_encoding is not None:
+        encoding, example = findings.guessed_encoding
+        notes.append(f"read as {encoding}, as in {example!r}; if that is wrong, save the file as UTF-8")
+    return file._replace(notes=tuple(notes))
+
+
+def _text_of(name: str, folder: Path, findings: Findings) -> str:
+    try:
+        data = read_bounded(folder / name, name, _MAX_BYTES)
+    except OSError as error:
+        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    try:
+        return decoded(data, name, None, findings)
+    except InputError as error:  # its remedy is the option `encoding`, which describes only the input
+        reason = "this is not text in an encoding that can be detected; save it as CSV or text, in UTF-8"
+        raise InputError(name, error.where, reason) from None
+
+
+def _rows_and_cells(name: str, lines: list[str]) -> tuple[list[list[str]], list[list[str]]]:
+    """Return each line's label and descriptions, and its cells as a table has them: not split at colons."""
+    is_csv = name.lower().endswith(".csv")
+    tab_cells = [[cell.strip(' "') for cell in line.split("\t")] for line in lines]
+    header = None if is_csv else named_columns(tab_cells)
+    if is_csv or (header is not None and header.label):
+        rows = _table_rows(lines, None if is_csv else "\t")
+        return rows, rows
+    lines = [line.strip() for line in lines]
+    return _text_rows(lines), [[cell.strip(' "') for cell in line.split("\t")] for line in lines]
 
 
 def _labels_in(name: str, rows: list[list[str]], cells: list[list[str]]) -> LabelsFile:
-    """Read the `rows`. Their `cells` are not split at colons, since only a table can have a codebook's header."""
-    if (header := named_columns(rows)) is not None:
-        pairs = [(_cell(row, header.label), _cell(row, header.description)) for row in rows[header.row + 1 :]]
-        return LabelsFile(_checked(name, pairs), header.note())
-    pairs = [(label, ", ".join(filter(None, rest))) for label, *rest in rows]
-    if not has_codebook_header(cells):
-        return LabelsFile(_checked(name, pairs), doubtful_header_note(cells))
-    with_header = None
-    with suppress(InvalidInput):  # then no release has run with them
-        with_header = _checked(name, pairs)
-    return LabelsFile(_checked(name, pairs[1:]), codebook_note(cells[0]), with_header)
+    by_first_column = [(label, ", ".join(filter(None, rest))) for label, *rest in rows]
+    is_codebook = has_codebook_header(cells)
+    if (header := named_columns(rows, is_table=rows is cells)) is not None:
+        labels = _checked(name, [header.label_in(row) for row in rows[header.row + 1 :]])
+        earlier = None if header.has_description or not header.label else by_first_column[1 if is_codebook else 0 :]
+        return LabelsFile(labels, (header.note(),), earlier=_if_valid(name, earlier) if earlier else None)
+    if not is_codebook:
+        return LabelsFile(_checked(name, by_first_column), (doubtful_header_note(cells),))
+    return LabelsFile(_checked(name, by_first_column[1:]), (codebook_note(cells[0]),), _if_valid(name, by_first_column))
+
+
+def _if_valid(name: str, pairs: list[tuple[str, str]]) -> dict[str, str] | None:
+    with suppress(InvalidInput):
+        return _checked(name, pairs)
+    return None
 
 
 def _checked(name: str, pairs: list[tuple[str, str]]) -> dict[str, str]:
     check_labels(name, [label for label, _ in pairs])  # a dict would hide a label that is given twice
     return check_labels(name, dict(pairs))
-
-
-def _cell(row: list[str], column: int | None) -> str:
-    return row[column] if column is not None and column < len(row) else ""
 
 
 def _text_rows(lines: list[str]) -> list[list[str]]:
@@ -102,11 +133,12 @@ def _text_rows(lines: list[str]) -> list[list[str]]:
     return rows
 
 
-def _csv_rows(lines: list[str]) -> list[list[str]]:
-    if lines and lines[0].lower().startswith("sep="):
-        lines = lines[1:]
-    # The separator is the one that most often comes first in a line, outside quotes.
-    first = [match[0] for line in lines if (match := re.search(r"[,;\t]", re.sub(r'"[^"]*"', "", line)))]
-    delimiter = max(",;\t", key=first.count)
-    rows = csv.reader((line + "\n" for line in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
-    return [[cell.strip() for cell in row] for row in rows]
+def _table_rows(lines: list[str], delimiter: str | None) -> list[list[str]]:
+    """Return the cells of all lines. The table reader's choice of a header is unused, since there may be none."""
+    lines = [line.rstrip(" ") + "\n" for line in lines]
+    findings = Findings()
+    layout = detect_layout(lines, ("label", "description"), findings, delimiter=delimiter)
+    if layout.width <= 1 and not layout.has_wanted:  # only some labels have a description, or none
+        layout = detect_layout(list(filter(_CSV_SEPARATORS.search, lines)), (), findings, delimiter=delimiter)
+    start = 1 if "sep" in findings.notes else 0
+    return [[cell.strip() for cell in row] for row in records_of(lines[start:], layout._replace(spaced=True))]

@@ -33,7 +33,17 @@ class NamedColumns(NamedTuple):
     cells: Sequence[str]
     row: int
     label: int
-    description: int | None
+    descriptions: Sequence[int]
+
+    @property
+    def has_description(self) -> bool:
+        """Whether a column is named ``description``."""
+        return "description" in map(str.lower, self.cells)
+
+    def label_in(self, row: Sequence[str]) -> tuple[str, str]:
+        """Return the label of a row below the header, and its description."""
+        by_column = dict(enumerate(row))
+        return by_column.get(self.label, ""), ", ".join(filter(None, map(by_column.get, self.descriptions)))
 
     def note(self) -> str:
         """Say how the file is read. The documented header ``label,description`` needs no note."""
@@ -42,23 +52,31 @@ class NamedColumns(NamedTuple):
             return ""
         above = " and the lines above it" if self.row else ""
         read = f"the labels are in {self._column(self.label)}"
-        if self.description is not None:
-            read += f", and their descriptions in {self._column(self.description)}"
+        if self.descriptions:
+            read += f", and their descriptions in {' and '.join(map(self._column, self.descriptions))}"
         return f"skipped the header ({listed(headings)}){above}; {read}"
 
     def _column(self, index: int) -> str:
         return repr(self.cells[index]) if self.cells[index] else f"column {index + 1}"
 
 
-def named_columns(rows: _Rows) -> NamedColumns | None:
-    """Return the header that says which columns to read, if there is one. It may have titles above it."""
+def named_columns(rows: _Rows, *, is_table: bool = True) -> NamedColumns | None:
+    """Return the header that says which columns to read, if there is one. It may have titles above it.
+
+    A row that starts with ``label`` may be a label and its description. So may ``sticker: label``, unless `is_table`.
+    """
+    may_be_header = is_table
     for at, row in enumerate(rows[:_HEADER_LINES]):
         names = [cell.lower() for cell in row]
         label = next((column for column, name in enumerate(names) if name in _LABELS), None)
         if at == 0 and label == 0 and not any(names[1:]):
-            return NamedColumns(row, at, 0, None)
+            return NamedColumns(row, at, 0, ())
         if "description" in (names[1:] if label is None else names):
-            return NamedColumns(row, at, label or 0, names.index("description"))
+            return NamedColumns(row, at, label or 0, (names.index("description"),))
+        if label and may_be_header:
+            describing = (column for column, name in enumerate(names) if column > label or name in _DESCRIPTIONS)
+            return NamedColumns(row, at, label, tuple(column for column in describing if names[column]))
+        may_be_header &= sum(map(bool, row)) <= 1  # only titles stand above it
     return None
 
 

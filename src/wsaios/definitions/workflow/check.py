@@ -122,7 +122,7 @@ def _decoded(data: bytes, findings: Findings) -> str:
         return data.decode(encoding_of(data))
     except UnicodeDecodeError as error:
         text = data[: error.start].decode(encoding_of(data), "replace")
-        message = encoding_fault(data, error)
+        message = encoding_fault(error)
         findings.append(Finding((), "syntax", message, offset=len(text)))
         return text
 

@@ -6,7 +6,7 @@ from wsaios.definitions.batch_options import asking_except
 from wsaios.tables.options import TableOptions
 
 _IN_ORDER: Final = (
-    *("system", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
+    *("system", "literal_braces", "labels", "labels_file", "multi_label", "fields", "schema", "validate", "verbatim"),
     *("examples", "examples_column"),
     *asking_except("prompt"),  # each candidate has its own
     *("attach", "attach_scans", "ocr", "reread", "id_column", "limit"),

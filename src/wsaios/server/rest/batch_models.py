@@ -29,6 +29,7 @@ class UploadForm(NamedTuple):
     attach: tuple[str, ...] = ()
     attachments: IO[bytes] | None = None
     others: tuple[tuple[IO[bytes], str], ...] = ()
+    literal_braces: bool = False
 
 
 class FilePreview(msgspec.Struct):

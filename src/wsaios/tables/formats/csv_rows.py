@@ -37,7 +37,7 @@ def completed_layout(
 
     def records() -> Iterator[list[str]]:
         with suppress(csv.Error, InputError):  # `csv_rows` reports it
-            yield from filter(_is_filled, _reader(open_lines(), layout))
+            yield from filter(_is_filled, records_of(open_lines(), layout))
 
     rest = records()
     return layout._replace(unnamed=filled_unnamed(next(rest, []), rest))
@@ -59,7 +59,7 @@ def csv_rows(
             contains NUL or invalid UTF-8.
     """
     line = first = layout.header_line
-    reader = _reader(islice(text_lines(chunks, source), first - 1, None), layout)
+    reader = records_of(islice(text_lines(chunks, source), first - 1, None), layout)
 
     def data_rows(header: Header) -> Iterator[Row]:
         nonlocal line
@@ -93,7 +93,8 @@ def csv_rows(
         raise InputError(source, f"line {line}", _reason(error, line, reader.line_num + first - 1)) from error
 
 
-def _reader(lines: Iterable[str], layout: CsvLayout) -> Any:
+def records_of(lines: Iterable[str], layout: CsvLayout) -> Any:
+    """Return a `csv.reader` of these lines, which raises `csv.Error` for invalid quoting."""
     allow_long_fields()
     quoting: Final = csv.QUOTE_MINIMAL if layout.is_quoted else csv.QUOTE_NONE
     return csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.spaced, quoting=quoting, strict=True)

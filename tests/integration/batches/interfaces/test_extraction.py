@@ -381,7 +381,7 @@ def test_a_class_completes_or_rejects_answers_without_a_further_call(provider, c
     totals = {1: "12.50", 2: "see below", 3: 400}
     provider.script = lambda request: chat(json.dumps({"total": totals[bill_number(request)]}))
     options = {"model": "chat", "prompt": PROMPT, "schema": Bill}
-    done = wsaios.map("bills", **options)
+    done = wsaios.map("bills", **options, validate=False)
     assert column(done, "result") == [
         {"total": "12.50", "currency": "EUR"},
         {"total": "see below"},
@@ -389,10 +389,9 @@ def test_a_class_completes_or_rejects_answers_without_a_further_call(provider, c
     ]
     assert [bool(row["error"]) for row in done] == [False, True, False]
     printed = capfd.readouterr().err
-    assert "warning: the validators of Bill ('is_small') do not run" in printed
     assert "rejected by the class: 1 answer" in printed
     assert "retry_failed" not in printed
-    done = wsaios.map("bills", **options, validate=True, retry_failed=True)
+    done = wsaios.map("bills", **options, retry_failed=True)
     assert [bool(row["error"]) for row in done] == [False, True, True]
     assert "warning" not in capfd.readouterr().err
     assert len(provider.requests) == 3

@@ -152,6 +152,33 @@ def test_grades_and_verbatim_see_the_joined_result(command, provider):
     assert read("export.csv", "fee", "correct", "conflicts") == expected
 
 
+def test_a_row_whose_parts_give_different_labels_fails_unless_the_first_is_asked_for(command, provider):
+    write_rows({"a": report("plain"), "b": report("harsh") + " A penalty is due."})
+    provider.script = lambda request: chat(json.dumps({"label": "yes" if "penalty" in prompt_of(request) else "no"}))
+    words = (*RUN, "--labels", "yes,no", "--keep-failed")
+    said = command(*words, status=1)
+    assert "1 row failed because the parts disagree" in said
+    assert "--conflicts first" in said
+    assert "--retry-failed" not in said
+    (agreed, _), (failed, error) = read("out.csv", "result", "error")
+    assert (agreed, failed) == ("no", "")
+    assert re.search(r"parts gave different answers: (no \| )+yes$", error)
+    batch = re.search(r"batch_\w+", said)[0]
+    provider.requests.clear()
+    command(*words, "--conflicts", "first")
+    command("batch", "export", batch, "--conflicts", "first", "--out", "export.csv")
+    for name in ("out.csv", "export.csv"):
+        assert read(name, "result", "conflicts") == [("no", ""), ("no", "result: no | yes")]
+    assert not provider.requests
+
+
+@pytest.mark.parametrize("options", [{}, {"fields": ["fee number"]}, {"labels": ["a", "b"], "split": None}])
+def test_conflicts_is_refused_where_it_has_no_effect(options):
+    write_rows(TEXTS)
+    with pytest.raises(InvalidInput, match="conflicts: applies only"):
+        ask(conflicts="first", **options)
+
+
 def test_each_of_several_labels_is_kept_once(provider):
     provider.script = lambda request: chat(json.dumps({"labels": ["y" if "Line 29" in prompt_of(request) else "x"]}))
     assert [row["result"] for row in ask(labels=["x", "y"], multi_label=True, limit=1)] == [["x", "y"]]

@@ -268,19 +268,39 @@ def test_an_unknown_column_gets_the_closest_one_and_no_advice_about_headers(run)
     assert ("line of column names" in printed, "read the columns" in printed) == (False, False)
 
 
-def test_a_column_in_double_braces_is_sent_as_text_with_a_warning(provider, capfd):
-    wsaios.map(SURVEY[:1], model="chat", prompt='{person} {{ Dislike }} {{"like": 1}} {{other}}', quiet=True)
-    assert provider.prompts == ['a { Dislike } {"like": 1} {other}']
-    warning = "warning: {{ Dislike }} in the prompt is sent as plain text; to insert the row's value, write {Dislike}"
-    assert capfd.readouterr().err.splitlines() == [warning]
+@pytest.mark.parametrize(
+    "options, problem",
+    [
+        ({"prompt": "{person} {{ Dislike }}"}, r"prompt: \{\{ Dislike \}\} would .* write \{Dislike\}"),
+        ({"prompt": "{person}", "system": "Mind {Dislike}."}, r"system: \{Dislike\} would .* move it to the prompt"),
+        ({"prompt": "{dislike}", "system": "Mind {person.age}."}, r"system: \{person.age\} would"),
+        ({"prompt": "{person}", "then": "model/chat", "then_prompt": "{person} {{result}}"}, r"write \{result\}"),
+    ],
+)
+def test_a_column_in_braces_that_stay_text_needs_literal_braces(provider, options, problem):
+    with pytest.raises(InvalidInput, match=problem + r".*add literal_braces=True"):
+        wsaios.map(SURVEY[:1], model="chat", quiet=True, **options)
+    assert not provider.requests
+    assert wsaios.map(SURVEY[:1], model="chat", quiet=True, literal_braces=True, **options)["result"].notna().all()
 
 
-def test_a_column_in_the_system_message_is_sent_as_text_with_a_warning(provider, capfd):
-    system = 'Mind {Dislike} and {person.age}, not {other} or {"like": 1}.'
-    wsaios.map(SURVEY[:1], model="chat", prompt="{person}", system=system, quiet=True)
+def test_other_braces_and_those_of_a_filled_column_are_sent_as_text(provider, capfd):
+    system = 'Mind {person}, not {other} or {"like": 1}.'
+    wsaios.map(
+        SURVEY[:1], model="chat", prompt='{person} {{person}} {{"like": 1}} {{other}}', system=system, quiet=True
+    )
+    assert provider.prompts == ['a {person} {"like": 1} {other}']
     assert provider.requests[0].body["messages"][0]["content"] == system
-    warned = [line.partition(" in the system message")[0] for line in capfd.readouterr().err.splitlines()]
-    assert warned == ["warning: {Dislike}", "warning: {person.age}"]
+    assert capfd.readouterr().err == ""
+
+
+def test_a_comparison_checks_the_braces_of_every_prompt(provider):
+    options = {"model": "chat", "prompt": ["{person}", "{person} {{dislike}}"], "quiet": True}
+    with pytest.raises(InvalidInput, match="literal_braces"):
+        wsaios.compare(SURVEY[:1], **options)
+    assert not provider.requests
+    wsaios.compare(SURVEY[:1], literal_braces=True, **options)
+    assert provider.prompts == ["a", "a {dislike}"]
 
 
 def test_the_header_of_a_codebook_is_announced_and_not_offered(provider, capfd):

@@ -316,12 +316,10 @@ def test_a_percentage_in_a_prompt_and_a_column_in_the_system_message_are_named(s
     book.active.append([0.075, 0.2, "French"])
     book.active["A2"].number_format = book.active["B2"].number_format = "0.0%"
     book.save("tickets.xlsx")
-    define(ASK | {"system": "Answer ${size(input.tickets)} in {language}, not {other}."})
+    define(ASK)
     printed = run("flow.json", "--input-file", "tickets=tickets.xlsx")
     assert "'text' has percentages" in printed
     assert "'margin' has" not in printed
-    assert printed.count("warning") == 1
-    assert "warning: {language} in the system message of step 'ask' is sent as plain text" in printed
     assert service.prompts == ["on 0.075"]
 
 
@@ -360,3 +358,24 @@ def test_two_blank_columns_of_one_input_are_refused(service):
     printed = run_with_notes(["a"], "--skip", "blank:comment", "--skip", "blank:stars", status=2)
     assert "only one column can say which rows of 'tickets' are blank" in printed
     assert not service.prompts
+
+
+@pytest.mark.parametrize(
+    "change, place",
+    [
+        ({"system": "Answer ${size(input.tickets)} in {language}, not {other}."}, "system message"),
+        ({"prompt": "on {text} in {{language}}"}, "prompt"),
+    ],
+)
+def test_a_column_in_braces_that_stay_text_needs_literal_braces(service, change, place):
+    Path("in.csv").write_text("text,language\nHello,French\n")
+    define(ASK | change)
+    words = ("flow.json", "--input-file", "tickets=in.csv")
+    printed = run(*words, status=2)
+    assert f"the {place} of step 'ask': " in printed
+    assert "add --literal-braces" in printed
+    assert not service.prompts
+    run(*words, "--literal-braces")
+    define(ASK | change | {"prompt": "on {text} in ${item.language}"})
+    run(*words)
+    assert len(service.prompts) == 2

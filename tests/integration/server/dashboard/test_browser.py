@@ -691,6 +691,20 @@ def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path)
     expect(page.locator("#first-rows td").first).to_have_text("Grüße")
 
 
+def test_the_form_answers_the_refusals_of_an_encoding_and_of_braces(page, key, tmp_path):
+    (tmp_path / "in.csv").write_bytes("prompt,language\nBardzo miła obsługa,French\n".encode("cp1250"))
+    open_form(page, key)
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    expect(page.locator("#first-rows .error")).to_contain_text("Encoding: cp1250")
+    page.get_by_label("Encoding").fill("cp1250")
+    page.get_by_label("Prompt template").fill("{prompt} {{language}}")
+    expect(page.locator("#first-prompts .error")).to_contain_text("“Send column names in braces as plain text”")
+    page.get_by_label("Send column names in braces as plain text").check()
+    press(page, "Start batch")
+    expect(page.locator(".rows td.answer")).to_have_text(["Bardzo miła obsługa {language}"])
+
+
 def test_several_tables_run_as_one(page, key, tmp_path):
     (tmp_path / "a.csv").write_text("prompt,n\nfirst,1\n")
     (tmp_path / "b.csv").write_text("n,prompt\n2,second\n")

@@ -79,10 +79,6 @@ def test_validators_run_only_on_request(items, message):
     assert message in str(AnswerClass(Bill, validate=True).apply({"items": items})[1])
 
 
-def test_only_the_validators_of_the_user_are_named():
-    assert set(AnswerClass(Bill, validate=False).validators) == {"is_known", "without_sign", "has_items"}
-
-
 def test_a_root_model_and_an_answer_with_logprobs_get_defaults_too():
     result = {"role": "assistant", "content": {"a": [{"price": 5}]}, "logprobs": {}}
     completed, _ = AnswerClass(pydantic.RootModel[dict[str, list[Item]]], validate=False).apply(result)
@@ -177,11 +173,13 @@ def test_a_default_that_cannot_be_computed_leaves_the_answer_as_it_is(validate):
     assert AnswerClass(Note, validate=validate).apply(answer) == (answer, None)
 
 
-def test_a_constructor_is_named_as_a_validator_and_a_standard_type_is_not():
+def test_without_validators_a_constructor_is_skipped_and_a_standard_type_is_checked():
     class Host(BaseModel):
         address: IPv4Address
 
         def __init__(self, address):
             super().__init__(address=address.strip())
 
-    assert list(AnswerClass(Host, validate=False).validators) == ["__init__"]
+    answers = AnswerClass(Host, validate=False)
+    assert answers.apply({"address": "127.0.0.1"})[1] is None
+    assert answers.apply({"address": " 127.0.0.1"})[1] is not None

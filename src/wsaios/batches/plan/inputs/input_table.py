@@ -1,6 +1,6 @@
 """Open the input of a batch with the columns that it needs, and check every row."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -9,7 +9,7 @@ import msgspec
 
 from wsaios.batches.plan.calling.callee import Callee
 from wsaios.batches.plan.inputs.blank_rows import note_sent_blank_rows, skip_blank_rows
-from wsaios.batches.plan.inputs.brace_warnings import double_brace_warnings, system_warnings
+from wsaios.batches.plan.inputs.braces import check_braces
 from wsaios.batches.plan.inputs.built_in_warnings import long_passage_warning
 from wsaios.batches.plan.inputs.documents import DocumentAttachments, document_use
 from wsaios.batches.plan.inputs.parts import check_parts, with_splitter
@@ -34,6 +34,8 @@ from wsaios.batches.rows.stored_parts import StoredSplit
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.batches.trial.trial import Trial
 from wsaios.definitions.batch_definitions import no_effect, stage_prompts
+from wsaios.definitions.rendering import RESULT
+from wsaios.definitions.template import template_of
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.signatures.annotations import arguments_taken, row_type
 from wsaios.inference.serving.registry import Models
@@ -123,23 +125,28 @@ def check_rows(
             rows = check(lambda: table.reported_rows(progress), intake, table.findings) if file.size_bytes else 0
         note_sent_blank_rows(table)
         checked = CheckedInput(rows, table.digest)
-        split = None if splitter is None else check_parts(splitter, table, rows, schema, on_note)
+        split = None if splitter is None else check_parts(request, splitter, table, rows, schema, on_note)
     finally:
         for note in table.notes:
             on_note(note)
     if rows and (warning := long_passage_warning(request, callee.handler, splitter, table, models.config.models)):
         on_note(warning)
-    for mistake in _placeholder_warnings(callee.prompts, opened):
-        on_note(mistake)
+    _check_braces(callee.prompts, opened)
     return CheckedRows(intake, checked, trial, verbatim, splitter, split)
 
 
-def _placeholder_warnings(prompts: Prompts | None, opened: OpenedInput) -> Iterator[str]:
+def _check_braces(prompts: Prompts | None, opened: OpenedInput) -> None:
+    if opened.request.literal_braces and prompts is None and not opened.then_prompts:
+        raise no_effect("literal_braces", "applies only to the prompt or the system message of a model")
+    if opened.request.literal_braces or opened.table.earlier_rules:
+        return
     columns = partial(opened.file.column_names, opened.table)
-    template = None if prompts is None else prompts.template
-    yield from double_brace_warnings(template, opened.then_prompts.values(), columns)
     if prompts is not None:
-        yield from system_warnings(prompts.shared.get("system"), columns)
+        # Without a template, the prompt is the value of a column.
+        filled = wanted_columns(opened.mapping, None, frozenset(), None, prompts)
+        check_braces(prompts.template, prompts.shared.get("system"), columns, filled=filled)
+    for prompt in opened.then_prompts.values():
+        check_braces(template_of(prompt), None, lambda: (*columns(), RESULT), prompt_field=option("then_prompt"))
 
 
 def _prompt_columns(prompts: Prompts | None, opened: OpenedInput) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Apply the option `split` to the input of a batch."""
 
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from itertools import islice
 from typing import Final
 
@@ -40,13 +40,19 @@ def with_splitter(
     if schema is None and params.get("response_format") not in (None, {"type": "text"}):
         reason = "joins JSON only by a schema; in place of response_format, give " + option("schema")
         raise InvalidInput(option("split"), reason, code="conflict")
+    if request.conflicts is not None and not _may_be_one_value(schema):
+        raise no_effect("conflicts", "applies only if the whole answer is one label or value")
     splitter = Splitter(request.split, intake.prompts.template, intake, request.split_at)
     # The limit on the size of a request applies to each part, and not to the whole row.
     return replace(intake, model_bytes=sys.maxsize), splitter
 
 
+def _may_be_one_value(schema: object) -> bool:
+    return isinstance(schema, Mapping) and schema.get("type") not in ("object", "array", "boolean")
+
+
 def check_parts(
-    splitter: Splitter, table: InputTable, rows: int, schema: object, note: Callable[[str], None]
+    request: BatchRequest, splitter: Splitter, table: InputTable, rows: int, schema: object, note: Callable[[str], None]
 ) -> StoredSplit:
     """Check that the first `rows` can be sent in parts, and return what the batch records. Raises `InputError`."""
     prompts = splitter.selection.prompts
@@ -56,7 +62,14 @@ def check_parts(
         check(lambda: splitter.parts(table.rows()), splitter.part_selection)
     if splitter.split_at and (warning := _missing_break_warning(splitter, islice(table.rows(), rows))):
         note("warning: " + warning)
-    return StoredSplit(rows, sorted(filter(None, cut_columns)), gives_passages, schema is not None, label_lists(schema))
+    return StoredSplit(
+        rows,
+        sorted(filter(None, cut_columns)),
+        gives_passages,
+        schema is not None,
+        label_lists(schema),
+        keeps_first=request.conflicts == "first",
+    )
 
 
 def _missing_break_warning(splitter: Splitter, rows: Iterable[Row]) -> str | None:

@@ -11,6 +11,7 @@ import msgspec
 from wsaios.batches.plan.options.examples import LABEL_COLUMN, ExampleTable
 from wsaios.batches.plan.options.given_key import check_key
 from wsaios.batches.rows.reader import MAX_ROWS
+from wsaios.batches.rows.stored_parts import ON_CONFLICT
 from wsaios.batches.trial.trial import MAX_SAMPLE, check_sample
 from wsaios.config.files.documents import read_document
 from wsaios.config.files.labels_file import read_labels_file
@@ -120,6 +121,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     verbatim: Annotated[tuple[str, ...], Rule(_names)] = ()
     explode: Annotated[str | None, Rule(text)] = None
     into: Annotated[str | None, Rule(text)] = None
+    conflicts: Annotated[str | None, Rule(one_of(*ON_CONFLICT))] = None
 
     examples_column: Annotated[str | None, Rule(text)] = None
     folds: Annotated[int | None, Rule(integer(2, _MAX_FOLDS))] = None
@@ -135,6 +137,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     no_wait: bool = False
     keep_going: bool = False
+    literal_braces: bool = False
     resume: bool = False
     fresh: bool = False
     reread: bool = False
@@ -270,8 +273,13 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
         if labels is not None:
             raise InvalidInput(field, "give either " + option("labels") + " or " + field, code="conflict")
         name = text(field, file)
-        given["labels"], note, with_header = read_labels_file(name, folder)
-        of_labels_file = {"label_notes": (f"{name}: {note}",) if note else (), "labels_with_header": with_header}
+        labels_file = read_labels_file(name, folder)
+        given["labels"] = labels_file.labels
+        of_labels_file = {
+            "label_notes": tuple(f"{name}: {note}" for note in labels_file.notes),
+            "labels_with_header": labels_file.with_header,
+            "earlier_options": {} if labels_file.earlier is None else {"labels": labels_file.earlier},
+        }
     request = BatchRequest(**check_options(given, BatchRequest), **of_labels_file)
     if request.ask_again:
         request = msgspec.structs.replace(request, retry_failed=True)
@@ -376,8 +384,8 @@ def check_combination(request: BatchRequest) -> None:
 
 
 def _check_split(request: BatchRequest) -> None:
-    if request.split_at is not None and request.split is None:
-        raise no_effect("split_at", "applies only with " + option("split"))
+    if request.split is None and (unused := request.given(("split_at", "conflicts"))):
+        raise no_effect(min(unused), "applies only with " + option("split"))
     for name in _CONFLICTS_WITH_SPLIT:
         if request.split is not None and getattr(request, name):
             raise InvalidInput(option("split"), "cannot be combined with " + option(name), code="conflict")

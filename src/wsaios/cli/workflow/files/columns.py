@@ -7,7 +7,7 @@ from operator import or_
 from types import NoneType
 from typing import Any, Final
 
-from wsaios.batches.plan.inputs.brace_warnings import system_warnings
+from wsaios.batches.plan.inputs.braces import check_braces
 from wsaios.batches.rows.prompts import template_error
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.definitions.template import Template, value_of
@@ -58,7 +58,7 @@ class ExpectedColumns:
         asked = [(step, _prompt_columns(step, language)) for step in steps if step.model is not None]
         self.in_prompts = _distinct(names for _, names in asked)
         self.beside_others = _distinct(names for step, names in asked if len(names) > 1 and not step.when)
-        self._systems = {step.id: _literal_text(step.batch_options.get("system")) for step in steps}
+        self._asked = asked
         self.needed = (*fields, *ids, *typed)
         self.wanted = tuple(dict.fromkeys((*self.used, *self._types, *ids)))
         self.has_numbers = any({"integer", "number"} & set(kinds) for kinds in self._types.values())
@@ -80,10 +80,17 @@ class ExpectedColumns:
             self._check_prompts(row, table)
             yield self._typed(row, cells, table) if self._types else row.values
 
-    def warnings(self, columns: Collection[str]) -> Iterator[str]:
-        """Yield a warning for each of the input's `columns` that a step's system message has in braces."""
-        for step_id, system in self._systems.items():
-            yield from system_warnings(system, lambda: columns, f"the system message of step {step_id!r}")
+    def check_braces(self, columns: Collection[str]) -> None:
+        """Raise `InvalidInput` if a model step has one of the input's `columns` in braces that are no placeholder."""
+        for step, filled in self._asked:
+            check_braces(
+                _template(step),
+                _literal_text(step.batch_options.get("system")),
+                lambda: columns,
+                filled=filled,
+                prompt_field=f"the prompt of step {step.id!r}",
+                system_field=f"the system message of step {step.id!r}",
+            )
 
     def _check_prompts(self, row: Row, table: InputTable) -> None:
         for step_id, prompt in self._prompts.items():
@@ -129,15 +136,18 @@ def _kinds(declaration: Mapping[str, Any], default: str) -> list[str]:
     return [kinds] if isinstance(kinds, str) else kinds
 
 
-def _placeholders(step: Step) -> Template:
-    """Return a template with those placeholders of a step's prompt that its rows must fill."""
+def _template(step: Step) -> Template:
+    """Return a step's prompt without its expressions."""
     prompt = step.batch_options.get("prompt")
     parts = split_template(prompt) if isinstance(prompt, str) else []
     text = "".join("${{" if part == "${" else part for part in parts if isinstance(part, str))
+    return Template.parse(text, "prompt", allow_constant=True)
+
+
+def _placeholders(step: Step) -> Template:
+    """Return a template with those placeholders of a step's prompt that its rows must fill."""
     columns = [
-        column
-        for column in Template.parse(text, "prompt", allow_constant=True).columns
-        if step.args.keys().isdisjoint(Template("", (), (column,)).wanted)
+        column for column in _template(step).columns if step.args.keys().isdisjoint(Template("", (), (column,)).wanted)
     ]
     return Template.parse("".join(f"{{{column}}}" for column in columns), "prompt", allow_constant=True)
 

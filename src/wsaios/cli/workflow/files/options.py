@@ -11,6 +11,7 @@ from wsaios.cli.common.table_options import (
     EncodingOption,
     FormatOption,
     HeaderLineOption,
+    LiteralBracesOption,
     OcrOption,
     QuotingOption,
     RereadOption,
@@ -53,6 +54,7 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     overwrite: OverwriteOption = False
     ocr: OcrOption = False
     reread: RereadOption = False
+    literal_braces: LiteralBracesOption = False
     format: FormatOption = None
     encoding: EncodingOption = None
     delimiter: DelimiterOption = None

@@ -55,6 +55,10 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
             "description": "For a model: a template with `{column}` or `{a.b[0]}` placeholders.",
         },
         "system": {"type": "string", "description": "For a model: the system text of every row."},
+        "literal_braces": {
+            "type": "boolean",
+            "description": "Send `{column}` in `system`, or `{{column}}` in `prompt`, as text instead of refusing it.",
+        },
         "id": {"type": "string", "description": "The column that identifies each row; `input_id` in the results."},
         "limit": {"type": "integer", "minimum": 1, "description": "Use only so many rows from the start."},
         "sample": {"type": "integer", "minimum": 1, "description": "Use so many random rows, as `batch run` does."},
@@ -216,12 +220,13 @@ async def upload_form(call: Call, schema: Mapping[str, Any]) -> AsyncIterator[tu
             ColumnMapping.parse(_texts(form, "map")),
             _reading_options(form),
             then=tuple(stage if isinstance(stage, str) else stage.handler for stage in given.then or ()),
-            limit=_count(form, "limit"),
-            sample=_count(form, "sample"),
+            limit=_converted(form, "limit", Count),
+            sample=_converted(form, "sample", Count),
             expect=tuple(filter(None, _texts(form, "expect"))),
             attach=attach,
             attachments=None if archive is None else archive.file,
             others=tuple(files[1:]),
+            literal_braces=_converted(form, "literal_braces", bool) or False,
         )
         # A tenant's files are read one after the other, because some formats are held in memory.
         async with turn("file", call.identity.tenant):
@@ -263,10 +268,10 @@ def _prose(form: FormData, name: str) -> str | None:
     return _text(form, name).replace("\r\n", "\n") or None
 
 
-def _count(form: FormData, name: str) -> int | None:
+def _converted(form: FormData, name: str, kind: type[T]) -> T | None:
     text = _text(form, name)
     try:
-        return msgspec.convert(text, Count, strict=False) if text else None
+        return msgspec.convert(text, kind, strict=False) if text else None
     except msgspec.ValidationError as error:
         raise InvalidInput(option(name), str(error)) from error
 

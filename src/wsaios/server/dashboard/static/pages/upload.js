@@ -34,6 +34,7 @@ const ESTIMATED_FIELDS = [
   "handler",
   "prompt",
   "system",
+  "literal_braces",
   "schema",
   "labels",
   "fields",
@@ -56,6 +57,7 @@ async function postUpload(form, path, body) {
     return await post(path, body);
   } catch (error) {
     revealFileOptions(form, error);
+    if (error.options?.includes("literal_braces")) form.elements.literal_braces.closest("details").open = true;
     if (error.code !== "no_prompt") throw Object.assign(error, { format: inFormWords });
     throw Object.assign(new Error(t("The file has no column “prompt”, so write a prompt template.")), { isHint: true });
   }

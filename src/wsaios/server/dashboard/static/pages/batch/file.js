@@ -11,7 +11,7 @@ import { offerGrading } from "./expected.js";
 
 const SENT_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip", "format"];
 export const FILE_OPTIONS = [...SENT_OPTIONS, "blank_column"];
-const ENCODINGS = ["utf-8", "utf-16", "cp1252", "gb18030", "shift_jis"];
+const ENCODINGS = ["utf-8", "utf-16", "cp1252", "cp1250", "cp1254", "gb18030", "shift_jis"];
 const BLANK_COLUMN = /\bskip=(?:\w+,)*blank:/g;
 const NAMED_OPTION = new RegExp(`\\b(${SENT_OPTIONS.join("|")})=(…|[\\w-]+(?:,\\w+)*)`, "g");
 
@@ -91,6 +91,7 @@ export function inFormWords(message) {
   const options = fileOptions();
   const titled = message
     .replace(/^expect(?=: )/, t("Column of expected answers"))
+    .replace("literal_braces=true", `“${t("Send column names in braces as plain text")}”`)
     .replace(BLANK_COLUMN, `“${t("File options")} › ${t("Leave out rows with no text in")}”: `);
   return titled.replace(NAMED_OPTION, (_, name, value) => {
     const label = options.querySelector(`label[for=field-${name}]`).textContent;

@@ -93,6 +93,7 @@ export const steps = (models, chosen) => [
     folded(
       t("System text, schema and parameters"),
       field(t("System text"), "textarea", { name: "system", rows: 2 }),
+      checkbox({ name: "literal_braces" }, t("Send column names in braces as plain text")),
       field(
         t("Schema"),
         "textarea",
@@ -186,6 +187,7 @@ export async function uploadOf(form, options) {
   const [data, body] = [new FormData(form), fileBody(form)];
   for (const name of ["handler", "prompt", "system", "id", "attach"])
     if (data.get(name).trim()) body.set(name, data.get(name));
+  if (data.has("literal_braces")) body.set("literal_braces", "true");
   for (const line of data.get("fields").split("\n")) if (line.trim()) body.append("fields", line.trim());
   for (const column of expectedColumns(form)) body.append("expect", column);
   const { files } = form.elements.attachments;
@@ -207,6 +209,7 @@ export function fullRunOf(form, trial, options) {
   for (const file of form.elements.file.files) body.append("file", file);
   for (const [name, values] of Object.entries(trial.form))
     for (const value of [values].flat()) body.append(name, value);
+  if (form.elements.literal_braces.checked) body.set("literal_braces", "true");
   // The caps are those that the form has now, and not the trial's.
   const asked = { ...JSON.parse(trial.form.options), max_cost: undefined, token_budget: undefined };
   body.set("options", JSON.stringify({ ...asked, ...options }));

@@ -1,0 +1,48 @@
+"""Refuse what looks like a placeholder but is plain text: a column in double braces, or in the system message."""
+
+import re
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from wsaios.definitions.template import Template
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.tables.formats.header import folded
+
+_IN_BRACES: Final = re.compile(r"\{([^{}]+)\}")
+_LITERAL: Final = "; to send it as it is, add " + option("literal_braces", value=True)
+
+
+def check_braces(
+    template: Template | None,
+    system: object,
+    columns: Callable[[], Iterable[str]],
+    *,
+    filled: Iterable[str] = (),
+    prompt_field: str = option("prompt"),
+    system_field: str = option("system"),
+) -> None:
+    """Raise `InvalidInput` for a column that one request has in such braces, and that its prompt does not fill.
+
+    `columns` returns the names that a placeholder could have, and is called only if needed. `filled` are those that the
+    prompt gets in another way than by a placeholder. The two fields are what the error calls the texts.
+    """
+    in_prompt = [] if template is None else template.in_double_braces
+    in_system = _IN_BRACES.findall(system) if isinstance(system, str) else []
+    if not in_prompt and not in_system:
+        return
+    unfilled = set(map(folded, columns()))
+    unfilled.difference_update(map(folded, (*filled, *(() if template is None else template.wanted))))
+    for text in in_prompt:
+        if _names_one_of(text, unfilled):
+            remedy = f"to insert the row's value, write {{{text.strip()}}}"
+            raise InvalidInput(prompt_field, f"{{{{{text}}}}} would be sent as plain text; {remedy}" + _LITERAL)
+    for text in in_system:
+        if _names_one_of(text, unfilled):
+            remedy = "to insert the row's value, move it to the prompt"
+            raise InvalidInput(system_field, f"{{{text.strip()}}} would be sent as plain text; {remedy}" + _LITERAL)
+
+
+def _names_one_of(text: str, columns: set[str]) -> bool:
+    """Return whether a text is a folded column's name, or a path such as ``meta.lang`` that starts at one."""
+    return not columns.isdisjoint(map(folded, Template("", (), (text.strip(),)).wanted))
