@@ -83,7 +83,11 @@ def test_lines_with_colons_have_no_codebooks_header(tmp_path, row):
         ("Categories\ndocs", ["Categories", "docs"], "if its line is a header, remove it"),
         ("Mood,Details" + ROWS, ["Mood", *DESCRIBED], "if its line is a header, remove it"),
         ("code,explanation\nprose,text", ["code", "prose"], "if its line is a header, remove it"),
-        ("Our codes\ncode,definition\ndocs,The manual", ["Our codes", "code", "docs"], "remove the lines above it"),
+        (
+            "Our codes\ncode,definition\ndocs,The manual",
+            ["Our codes", "code", "docs"],
+            "if its line is a header, remove it",
+        ),
     ],
 )
 def test_a_label_that_may_be_meant_as_the_header_stays_with_a_note(tmp_path, text, labels, advice):
@@ -145,3 +149,10 @@ def test_an_ambiguous_encoding_is_refused_without_the_option_of_the_input(tmp_pa
     (tmp_path / "book.csv").write_bytes("Zły rozmiar\nMiła obsługa".encode("cp1250"))
     with pytest.raises(InputError, match=r"save it as CSV or text, in UTF-8$"):
         read_labels_file("book.csv", tmp_path)
+
+
+def test_the_titles_above_a_codebooks_header_are_no_labels(tmp_path):
+    file = read(tmp_path, "Our codes,\nVersion 2,\ncode,definition" + ROWS)
+    assert file.labels == DESCRIBED
+    assert "and the lines above it" in file.notes[0]
+    assert list(file.earlier) == ["Our codes", "Version 2", "code", *DESCRIBED]

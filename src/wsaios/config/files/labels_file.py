@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from wsaios.config.files.documents import read_bounded
-from wsaios.config.files.labels_header import codebook_note, doubtful_header_note, has_codebook_header, named_columns
+from wsaios.config.files.labels_header import codebook_header, codebook_note, doubtful_header_note, named_columns
 from wsaios.definitions.labels import check_labels, within_size
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.tables.documents.plain_text import decoded
@@ -91,14 +91,18 @@ def _rows_and_cells(name: str, lines: list[str]) -> tuple[list[list[str]], list[
 
 def _labels_in(name: str, rows: list[list[str]], cells: list[list[str]]) -> LabelsFile:
     by_first_column = [(label, ", ".join(filter(None, rest))) for label, *rest in rows]
-    is_codebook = has_codebook_header(cells)
+    codebook = codebook_header(cells)
+    # Release 0.15.0 knew a header only in the first row, or by the column `description`.
+    earlier = _if_valid(name, by_first_column[1:] if codebook == 0 else by_first_column)
     if (header := named_columns(rows, is_table=rows is cells)) is not None:
         labels = _checked(name, [header.label_in(row) for row in rows[header.row + 1 :]])
-        earlier = None if header.has_description or not header.label else by_first_column[1 if is_codebook else 0 :]
-        return LabelsFile(labels, (header.note(),), earlier=_if_valid(name, earlier) if earlier else None)
-    if not is_codebook:
+        is_changed = header.label and not header.has_description
+        return LabelsFile(labels, (header.note(),), earlier=earlier if is_changed else None)
+    if codebook is None:
         return LabelsFile(_checked(name, by_first_column), (doubtful_header_note(cells),))
-    return LabelsFile(_checked(name, by_first_column[1:]), (codebook_note(cells[0]),), _if_valid(name, by_first_column))
+    labels = _checked(name, by_first_column[codebook + 1 :])
+    note = codebook_note(cells, codebook)
+    return LabelsFile(labels, (note,), _if_valid(name, by_first_column), earlier if codebook else None)
 
 
 def _if_valid(name: str, pairs: list[tuple[str, str]]) -> dict[str, str] | None:

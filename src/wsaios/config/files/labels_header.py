@@ -80,25 +80,25 @@ def named_columns(rows: _Rows, *, is_table: bool = True) -> NamedColumns | None:
     return None
 
 
-def has_codebook_header(rows: _Rows) -> bool:
-    """Return whether a table's first row has a codebook's usual headings, such as ``code,definition``."""
-    return len(rows) >= _MIN_CODEBOOK_ROWS and _is_header(rows[0])
+def codebook_header(rows: _Rows) -> int | None:
+    """Return the index of a row with a codebook's usual headings, such as ``code,definition``, below any titles."""
+    for at, row in enumerate(rows[:_HEADER_LINES]):
+        if _is_header(row):
+            return at if len(rows) - at >= _MIN_CODEBOOK_ROWS else None
+        if sum(map(bool, row)) > 1:
+            break  # this is no title
+    return None
 
 
-def codebook_note(header: Sequence[str]) -> str:
-    """Say how a table with this header is read."""
-    headings = listed([cell for cell in header if cell])
-    return f"skipped the header ({headings}); the first column has the labels, and the rest describe them"
+def codebook_note(rows: _Rows, header: int) -> str:
+    """Say how a table with a header in the row with this index is read."""
+    headings = listed([cell for cell in rows[header] if cell])
+    above = " and the lines above it" if header else ""
+    return f"skipped the header ({headings}){above}; the first column has the labels, and the rest describe them"
 
 
 def doubtful_header_note(rows: _Rows) -> str:
-    """Return a note if a table without a header has a row that may be meant as one, and otherwise an empty text."""
-    for at, row in enumerate(rows[:_HEADER_LINES]):
-        cells = [cell for cell in row if cell]
-        if at and _is_header(row):
-            return f"{listed(cells)} is read as a label; if it is the header, remove the lines above it"
-        if len(cells) > 1:
-            break  # this is no title
+    """Return a note if the first row of a table without a header may be meant as one, and otherwise an empty text."""
     # No list of headings is complete, so any table with several columns may have a header.
     has_columns = any(any(row[1:]) for row in rows)
     if rows and (has_columns or _heading(rows[0][0]) in _TITLES):

@@ -230,7 +230,7 @@ def test_field_names_in_place_of_a_schema_get_a_warning(front_ends):
 
 
 def test_an_upload_is_told_the_field_of_its_form_and_no_flag(front_ends):
-    file = ("in.csv", ("text\n" + "Какая сегодня погода?\n").encode("cp1251"))
+    file = ("in.csv", ("text\n" + "Bardzo miła obsługa\n").encode("cp1250"))
     problem = front_ends.http.post("/batches/upload", files={"file": file}, data={"handler": "model/chat"}).json()
     assert (problem["code"], problem["options"]) == ("input_error", ["encoding"])
-    assert "add encoding=cp1251" in problem["detail"]
+    assert "add encoding=cp1250" in problem["detail"]

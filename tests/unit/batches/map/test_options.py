@@ -41,7 +41,7 @@ def test_the_typed_options_are_those_that_are_declared():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
     fields -= {"delete_earlier"}  # it needs a results file
     fields -= {"example_files", "example_notes", "example_numbers"}  # they follow from `examples`
-    fields -= {"label_notes", "labels_with_header"}  # they follow from `labels_file`
+    fields -= {"label_notes", "labels_with_header", "earlier_options"}  # they follow from `labels_file`
     assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading", "explode", "fields_only"} | {
         "prompt_file",
         "labels_file",

@@ -10,7 +10,6 @@ from wsaios.kernel.message import option
 from wsaios.tables.formats.header import folded
 
 _IN_BRACES: Final = re.compile(r"\{([^{}]+)\}")
-_LITERAL: Final = "; to send it as it is, add " + option("literal_braces", value=True)
 
 
 def check_braces(
@@ -35,12 +34,16 @@ def check_braces(
     unfilled.difference_update(map(folded, (*filled, *(() if template is None else template.wanted))))
     for text in in_prompt:
         if _names_one_of(text, unfilled):
-            remedy = f"to insert the row's value, write {{{text.strip()}}}"
-            raise InvalidInput(prompt_field, f"{{{{{text}}}}} would be sent as plain text; {remedy}" + _LITERAL)
+            placeholder = "{" + text.strip() + "}"
+            raise _refusal(prompt_field, "{{" + text + "}}", f"to insert the row's value, write {placeholder}")
     for text in in_system:
         if _names_one_of(text, unfilled):
-            remedy = "to insert the row's value, move it to the prompt"
-            raise InvalidInput(system_field, f"{{{text.strip()}}} would be sent as plain text; {remedy}" + _LITERAL)
+            raise _refusal(system_field, "{" + text + "}", "to insert the row's value, move it to the prompt")
+
+
+def _refusal(field: str, written: str, remedy: str) -> InvalidInput:
+    literal = "to send it as it is, add " + option("literal_braces", value=True)
+    return InvalidInput(field, f"{written} would be sent as plain text; {remedy}; " + literal)
 
 
 def _names_one_of(text: str, columns: set[str]) -> bool:
