@@ -56,8 +56,8 @@ def _join(given: ModelInput, answers: list[Answer], model: str) -> Answer:
         if given.request.url != RESPONSES:
             return response_of(given.request, outputs, model=model, unique=unique, created_s=now_s)
         chat = response_of(ApiRequest(CHAT, {}), outputs, model=model, unique=unique, created_s=now_s)
-        return translated(
-            given.request.body, replace(outputs[0], value=chat.value), model=model, unique=unique, created_s=now_s
-        )
+        # The tool calls and logprobs are in the response now, and must not be added to the result again.
+        whole = replace(outputs[0], value=chat.value, tool_calls=chat.tool_calls, logprobs=chat.logprobs)
+        return translated(given.request.body, whole, model=model, unique=unique, created_s=now_s)
     except UnusableAnswer as error:
         return error
