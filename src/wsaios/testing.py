@@ -100,7 +100,9 @@ class AppClient(Client):
 
 
 @contextmanager
-def run_app(scheduler: Scheduler, *, models: Mapping[str, object] | None = None) -> Iterator[AppClient]:
+def run_app(
+    scheduler: Scheduler, *, models: Mapping[str, object] | None = None, restart_at_waits: bool = False
+) -> Iterator[AppClient]:
     """Run an application's scheduler in a background thread, on an empty ledger that is deleted after the block.
 
     During the block, the scheduler and every `Client` and `AsyncClient` of this process use that ledger, whichever one
@@ -114,6 +116,9 @@ def run_app(scheduler: Scheduler, *, models: Mapping[str, object] | None = None)
         models: fakes by the name of the model that they replace: a `FakeModel`, or any class or instance that
             `Scheduler.add_model` accepts. A fake keeps the model's `system`, `params`, `schema`, `cache` and `price`.
             Other models stay real.
+        restart_at_waits: whether a durable function is suspended and started again at every wait, sleep, approval and
+            child, as it would be after a night. One that depends on a clock or on changing data then fails in the test.
+            As in production, a function isn't suspended while one of its steps is running.
 
     Raises:
         UnknownModel: a name in `models` is neither declared nor a short form such as ``openai:NAME``.
@@ -121,10 +126,14 @@ def run_app(scheduler: Scheduler, *, models: Mapping[str, object] | None = None)
     """
     if not isinstance(scheduler, Scheduler):
         raise InvalidInput("scheduler", f"must be a wsaios.Scheduler, not {type(scheduler).__name__}")
+    if not isinstance(restart_at_waits, bool):
+        raise InvalidInput("restart_at_waits", f"must be True or False, not {restart_at_waits!r:.80}")
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="wsaios-", ignore_cleanup_errors=True))
         url = f"sqlite:///{Path(folder, 'test.db')}"
-        intake = stack.enter_context(on_temporary_ledger(scheduler, url, models or {}))
+        intake = stack.enter_context(
+            on_temporary_ledger(scheduler, url, models or {}, restart_at_waits=restart_at_waits)
+        )
         stack.enter_context(clients_redirected(url, intake.reserve))
         loop_thread = LoopThread()
         stack.callback(loop_thread.stop, scheduler.stop)

@@ -34,3 +34,12 @@ def test_following_the_guide(tmp_path):
                 assert client.result(task_id) == "refunded 40 for A17"
                 assert "Help the customer." in output_of(*WSAIOS, "task", "transcript", task_id).output
     assert len(service.requests) == 2
+
+
+def test_the_test_in_the_guide_passes(tmp_path):
+    write_files(tmp_path)
+    command = [sys.executable, "-m", "pytest", "-q", "test_support.py"]
+    with model_service() as service, running_program(command, tmp_path, variables_for(service)) as program:
+        assert program.finish() == 0, program.output
+    assert "1 passed" in program.output
+    assert not service.requests

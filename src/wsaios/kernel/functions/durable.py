@@ -152,6 +152,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
         stops_early: As in `CleanUp`.
         open_approvals: The steps in `begun` that wait for an event, and show something.
         holds_key: The call has a concurrency key, so it must be parked as soon as it waits for a child.
+        restarts_at_waits: As in `wsaios.testing.run_app`.
     """
 
     steps: list[StepRecord]
@@ -164,6 +165,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
     stops_early: bool = False
     open_approvals: tuple[str, ...] = ()
     holds_key: bool = True
+    restarts_at_waits: bool = False
 
 
 class StepWait(msgspec.Struct, frozen=True, array_like=True):

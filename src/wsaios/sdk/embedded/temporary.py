@@ -27,7 +27,9 @@ _SLOTS: Final = 16
 
 
 @contextmanager
-def on_temporary_ledger(scheduler: Scheduler, url: str, fakes: Mapping[str, object]) -> Iterator[TemporaryIntake]:
+def on_temporary_ledger(
+    scheduler: Scheduler, url: str, fakes: Mapping[str, object], *, restart_at_waits: bool
+) -> Iterator[TemporaryIntake]:
     """During the block, have a scheduler use the ledger at `url`, and the `fakes` in place of the models they name.
 
     It keeps its settings, handlers, models and triggers. Afterwards it is as it was before.
@@ -47,6 +49,7 @@ def on_temporary_ledger(scheduler: Scheduler, url: str, fakes: Mapping[str, obje
     faked = {name: _faked(name, fake, declared, config) for name, fake in fakes.items()}
     try:
         scheduler._assemble(url, replace(settings, serves=True), _for_test(config, faked), standby=False)
+        scheduler._service.durable.restarts_at_waits = restart_at_waits
         registry = scheduler._registry
         # Plugins and the configuration have registered theirs again.
         for name, (function, options) in added.functions.items():
