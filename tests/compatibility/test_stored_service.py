@@ -72,7 +72,8 @@ async def test_keys_files_batches_usage_goals_and_state_read_back(scheduler, ids
         await call("GET", file, "revoked", 401)
         await call("GET", file, "other", 404)
         await call("DELETE", file, "viewer", 403)
-        assert await call("GET", f"{file}/content", "viewer") == bytes(range(256))
+        await call("GET", f"{file}/content", "viewer", 403)
+        assert await call("GET", f"{file}/content") == bytes(range(256))
         files = {each["filename"]: each["purpose"] for each in (await call("GET", "/v1/files"))["data"]}
         output = {f"{ids['finished_batch']}_output.jsonl": "batch_output"}
         assert files == {"notes.bin": "user_data", "done.jsonl": "batch", "open.jsonl": "batch"} | output

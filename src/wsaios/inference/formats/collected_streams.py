@@ -31,6 +31,11 @@ def packed(chunks: list[bytes]) -> dict[str, str]:
     return {_CHUNKS: base64.b64encode(zlib.compress(b"\n".join(chunks))).decode()}
 
 
+def is_packed(result: dict[str, Any]) -> bool:
+    """Return whether a result is one of `packed`."""
+    return _CHUNKS in result
+
+
 def unpacked(result: dict[str, Any]) -> list[bytes] | None:
     """Return the chunks in a result; None for a whole response, which an earlier release gives."""
     return zlib.decompress(base64.b64decode(result[_CHUNKS])).splitlines() if _CHUNKS in result else None

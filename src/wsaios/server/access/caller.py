@@ -59,6 +59,7 @@ class Caller:
     ) -> None:
         self.identity = identity
         self.is_global = identity.is_global
+        self.is_viewer = identity.role is Role.VIEWER
         self.forward = responder.ask
         self.specs = specs
         self.quotas = quotas

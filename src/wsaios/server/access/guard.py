@@ -4,11 +4,12 @@ import asyncio
 from collections.abc import Awaitable
 from typing import Any
 
-from wsaios.scheduler.requests import A, Request
+from wsaios.scheduler.requests import A, Request, RunDefinition
 from wsaios.server.access.audit import AuditEntry
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
 from wsaios.server.access.rules import NEVER, RULES, decides_approval
+from wsaios.server.access.viewers import Inputless, workflow_outline
 
 
 class Guard(Caller):
@@ -25,6 +26,9 @@ class Guard(Caller):
         rule = RULES.get(type(request), NEVER)
         self.require(rule.role)
         answer: Awaitable[A] = rule.answer(self, request)
+        if self.is_viewer and rule.for_viewers is not None:
+            shown: A = await rule.for_viewers(Inputless(self, request), await answer)
+            return shown
         if rule.audit is None and not rule.audits_itself:
             return await answer
 
@@ -39,6 +43,10 @@ class Guard(Caller):
         task = asyncio.ensure_future(audited())
         task.add_done_callback(_retrieve_exception)
         return await asyncio.shield(task)
+
+    async def definition_or_outline(self, version: str) -> bytes:
+        """Return a workflow's definition or, for a viewer, only its graph."""
+        return await workflow_outline(self, version) if self.is_viewer else await self.ask(RunDefinition(version))
 
     async def audit_log(self, tenant: str = "", before: str = "", limit: int = 100) -> list[AuditEntry]:
         """Return the audit entries of an admin's tenant, newest first. A global admin gets those of any or all."""

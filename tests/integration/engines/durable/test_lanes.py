@@ -89,13 +89,13 @@ def test_an_approval_through_the_service_and_the_command(tmp_path, caplog):
         )
         first, second = (submit(http, "refund", {"log": name}, max_cost=5, max_attempts=1) for name in ("1", "2"))
         deadline_s = time.monotonic() + LIMIT_S
-        while len(waits := ok(viewer.get("/waits"))["items"]) < 2 and time.monotonic() < deadline_s:
+        while len(waits := ok(http.get("/waits"))["items"]) < 2 and time.monotonic() < deadline_s:
             time.sleep(0.05)
         assert [(each["task"], each["event"], each["show"]) for each in waits] == [
             (task, "approval", {"amount": 4}) for task in (first, second)
         ]
-        cursor = ok(viewer.get("/waits", params={"limit": 1}))["next"]
-        assert ok(viewer.get("/waits", params={"cursor": cursor}))["items"] == waits[1:]
+        cursor = ok(http.get("/waits", params={"limit": 1}))["next"]
+        assert ok(http.get("/waits", params={"cursor": cursor}))["items"] == waits[1:]
         assert ok(other.get("/waits"))["items"] == []
 
         approval, key = {"event": "approval", "data": "yes"}, {"Idempotency-Key": "once"}
@@ -109,7 +109,7 @@ def test_an_approval_through_the_service_and_the_command(tmp_path, caplog):
         problem(http.post(f"/tasks/{first}/signal", json=approval), 409)
         ok(http.post(f"/tasks/{first}/replay", json={"from_step": "answered"}))
         assert finished(http, f"/tasks/{first}")["state"] == "succeeded"
-        steps = {each["name"]: each for each in ok(viewer.get(f"/tasks/{first}/steps"))["items"]}
+        steps = {each["name"]: each for each in ok(http.get(f"/tasks/{first}/steps"))["items"]}
         assert list(steps) == ["look-up", "decline", "plan", "rows", "approval", "answered", "cool-off", "pay"]
         assert (steps["plan"]["result"], steps["rows"]["usage"]["cost"]) == (4, 0.5)
         assert not steps["approval"]["sent_by"].startswith("user:")

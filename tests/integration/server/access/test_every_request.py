@@ -25,14 +25,14 @@ LOWEST_ROLES = {
         BatchEnd BatchFields BatchProgressOf BatchResultType BatchResults BatchRowsOf BatchStatusOf Flush
         FollowEnd FollowNext FollowOpen GetUsage GoalCycles HistoryOf LimitBy ListAttention ListBatches ListGoals
         ListPublished ListRuns ListTasks ListTriggers ListWaits OrderBy OverviewOf PreviewRetry PublishedOf
-        ReadTexts ResultOf RunDefinition RunEnd RunResult RunStatus RunStepItems RunSteps SearchRuns
+        ReadTexts ResultOf RunEnd RunResult RunStatus RunStepItems RunSteps
         StatusOf TaskSteps WhyOf ListUnfinishedCleanUps GetQuota
     """,
     "submitter": """
         ActOn AnsweredRequests ArgumentsOf BatchAbort BatchDefinitionOf BatchFind BatchLookUp BatchOpen
         BatchResume BatchRows BatchSeal EditedFilesOf EmitEvent GoalFeedback HandlerOf LockAct PutBlob RunStart
         SearchTasks SignalOn SignalTask StoreRunTexts StoreTexts StoredTextsOf SubmitOne TaskLogs WrittenFilesOf
-        TaskTranscript
+        RunDefinition SearchRuns TaskTranscript
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap

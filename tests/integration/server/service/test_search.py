@@ -21,7 +21,8 @@ def test_a_key_searches_only_what_it_may_read(served):
     assert matches(own, "/tasks", argument="value=订单, 7") == tasks[:1]
     assert matches(stranger, "/tasks", argument="value=订单, 7") == []
     assert viewer.get("/tasks", params={"argument": "value=订单"}).status_code == 403
-    assert matches(viewer, "/runs", input="name=1", workflow="flow") == runs[:1]
+    assert matches(own, "/runs", input="name=1", workflow="flow") == runs[:1]
+    assert viewer.get("/runs", params={"input": "name=1"}).status_code == 403
     assert matches(stranger, "/runs", input="name=1") == []
     assert "must be NAME=VALUE" in ok(own.get("/tasks?argument=7"), 422)["detail"]
     assert ok(own.get("/tasks")).keys() == {"items", "next"}

@@ -11,11 +11,12 @@ from starlette.responses import Response, StreamingResponse
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.storage.chunks import CHUNK_BYTES
 from wsaios.server.access.identity import Role
+from wsaios.server.access.viewers import output_lines
 from wsaios.server.rest import bodies
 from wsaios.server.rest.openai.errors import Refusal, missing
 from wsaios.server.rest.openai.lists import ListPage, check_after, list_page
 from wsaios.server.rest.openai.routing import openai_routes
-from wsaios.server.rest.openai_jobs.file_store import KEPT_S, FileObject
+from wsaios.server.rest.openai_jobs.file_store import BATCH_OUTPUT, KEPT_S, FileObject
 from wsaios.server.rest.openai_jobs.ids import FILE, new_id
 from wsaios.server.rest.routing import Call
 
@@ -109,10 +110,17 @@ async def openai_get_file(call: Call, file_id: str) -> FileObject:
 
 @routes.add("GET", "/files/{file_id}/content", Role.VIEWER, produces={_BINARY: str})
 async def openai_get_file_content(call: Call, file_id: str) -> Response:
-    """Download a file."""
+    """Download a file. One that was uploaded needs the submitter role."""
     file = await file_of(call, file_id)
-    headers = {"Content-Length": str(file.bytes), "X-Content-Type-Options": "nosniff"}
-    return StreamingResponse(call.gateway.openai.files.read(file), headers=headers, media_type=_BINARY)
+    if file.purpose != BATCH_OUTPUT:
+        call.guard.require(Role.SUBMITTER)
+    content = call.gateway.openai.files.read(file)
+    headers = {"X-Content-Type-Options": "nosniff"}
+    if call.guard.is_viewer:
+        content = output_lines(content)
+    else:
+        headers["Content-Length"] = str(file.bytes)
+    return StreamingResponse(content, headers=headers, media_type=_BINARY)
 
 
 @routes.add("DELETE", "/files/{file_id}", Role.SUBMITTER)

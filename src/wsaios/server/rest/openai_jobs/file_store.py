@@ -14,6 +14,8 @@ from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
 from wsaios.server.rest.openai_jobs.ids import FILE, is_id
 
+BATCH_OUTPUT: Final = "batch_output"
+"""The purpose of the files that a batch writes. No upload can have it."""
 KEPT_S: Final = 30 * 86_400
 """How long batches and their files are kept by default."""
 ABANDONED_S: Final = 120

@@ -11,7 +11,7 @@ from wsaios.kernel.states import State
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.requests import Responder
-from wsaios.server.rest.openai_jobs.file_store import FileObject, FileStore
+from wsaios.server.rest.openai_jobs.file_store import BATCH_OUTPUT, FileObject, FileStore
 from wsaios.server.rest.openai_jobs.ids import FILE, new_id
 from wsaios.server.rest.openai_jobs.jobs import (
     IDS_PER_PAGE,
@@ -70,7 +70,7 @@ class Outputs:
     async def _write(self, kind: str, lines: AsyncIterator[bytes]) -> tuple[str, list[RecordChange]]:
         job = self._job
         now = int(time.time())
-        file = FileObject(new_id(FILE), f"{job.batch.id}_{kind}.jsonl", "batch_output", now, now + job.output_kept_s)
+        file = FileObject(new_id(FILE), f"{job.batch.id}_{kind}.jsonl", BATCH_OUTPUT, now, now + job.output_kept_s)
         return file.id, await self._files.write(job.creator.tenant, file, lines, job.key)
 
     async def _output_lines(self) -> AsyncIterator[bytes]:

@@ -53,7 +53,8 @@ async def list_services(call: Call, *, cursor: Filter = "", limit: PageSize = PA
     services.sort(key=_position)
     for workflow in await call.guard.ask(requests.ListPublished()):
         if len(services) < limit and f"workflow/{workflow.name}" > cursor:
-            schema = await _input_schema(call, workflow)
+            # The declarations of the input, with their defaults, are a part of the definition.
+            schema = {"type": "object"} if call.guard.is_viewer else await _input_schema(call, workflow)
             services.append(Service("workflow", workflow.name, schema, _workflow_addresses(call, workflow.name)))
     return page(services[:limit], limit, _position)
 

@@ -49,7 +49,7 @@ async def list_waiting_steps(
     by_version: dict[str, Waits] = {}
     for run in runs:
         if run.version not in by_version:
-            definition = await call.guard.ask(requests.RunDefinition(run.version))
+            definition = await call.guard.definition_or_outline(run.version)
             steps = msgspec.json.decode(definition)["steps"]
             by_version[run.version] = {step["id"]: step["wait_for"] for step in steps if step.get("wait_for")}
         if waits := by_version[run.version]:

@@ -38,7 +38,7 @@ export function workText({ event, does }) {
 function definedWorkText({ handler, model, http, command, workflow, wait_for }) {
   if (command) return t("command {0}", command[0]);
   if (workflow) return t("workflow {0}", workflow);
-  if (http) return `http ${http.url}`;
+  if (http) return http.url ? `http ${http.url}` : "http";
   return handler ?? model ?? t("waits for {0}", wait_for.event);
 }
 

@@ -44,6 +44,7 @@ export const goalList = (page) =>
 const SHOWN_SETTINGS = 25;
 const DRAWN_CYCLES = 200;
 const MAX_PAGE = 1000;
+const NO_SETTINGS = { settings: [], parameters: [], running_mean: [] };
 
 function settingsCard(goal, { settings, changed_at, outweighed, slower, measured_once, cumulative }) {
   if (settings.length === 0) return null;
@@ -132,7 +133,10 @@ export function goalPage({ root, id, signal }) {
   return poll(signal, async () => {
     const goal = await get(path);
     const limit = Math.min(DRAWN_CYCLES + (goal.awaiting_feedback ?? 0), MAX_PAGE);
-    const [cycles, tried] = await Promise.all([items(`${path}/cycles`, { limit }), get(`${path}/settings`)]);
+    const [cycles, tried] = await Promise.all([
+      items(`${path}/cycles`, { limit }),
+      hasRole("submitter") ? get(`${path}/settings`) : NO_SETTINGS,
+    ]);
     const otherwise = goal.awaiting_feedback ? t("Awaiting feedback") : t("Nothing has been measured yet.");
     const measured = cycles.filter((cycle) => !awaitsFeedback(cycle));
     const pointsOf = (name) => measured.map((cycle) => [cycle.number, cycle[name]]).reverse();

@@ -1,14 +1,14 @@
 // The list of published workflows, and one workflow with its versions and its latest runs.
 import { get } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { moment, number, pairs, percent, shortened } from "../lib/format.js";
+import { moment, number, percent, shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { address, pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { hasRole } from "../lib/roles.js";
 import { definedSteps, graph } from "../lib/run_diagrams.js";
 import { card, empty, heading, itemHeading, link, note, table } from "../lib/widgets.js";
-import { readRuns, runBadges } from "./runs.js";
+import { inputColumns, readRuns, runBadges } from "./runs.js";
 import { startForm } from "./workflow_start.js";
 
 const LATEST_RUNS = 5;
@@ -62,7 +62,7 @@ function runsCard(workflow, runs) {
     [t("Submitted"), (run) => link("runs", run.id, moment(run.created_at))],
     [t("State"), runBadges],
     [t("Version"), (run) => versionNumbers.get(run.version) ?? t("Not published")],
-    [t("Input"), (run) => shortened(pairs(run.input), 60), "wrap long"],
+    ...inputColumns(),
   ];
   return card(
     t("Latest runs"),
