@@ -4,6 +4,7 @@ import pytest
 
 from tests.integration.server.dashboard.pages import ENGLISH, HTML, expect, open_page, press, shows_state
 from tests.integration.server.service.helpers import finished, ok, problem, unique
+from tests.polling import until
 
 pytestmark = pytest.mark.slow
 REPORT = {
@@ -205,3 +206,32 @@ def test_enter_starts_a_run_and_the_list_shows_its_input(served, page):
     assert [run["input"]["order"] for run in ok(http.get("/runs"))["items"]] == ["A1"]
     page.get_by_role("link", name="Workflow runs").first.click()
     expect(page.locator('td[data-label="Input"]')).to_contain_text("order=A1")
+
+
+def test_a_viewer_sees_waiting_work_and_goals_without_their_inputs(served, page):
+    tenant = unique()
+    http = served.client(served.new_key(tenant, "operator"))
+    steps = [
+        {"id": "gate", "wait_for": {"event": "go", "filter": "event.data == 'PRIVATE'"}},
+        {"id": "pay", "handler": "refund", "args": {"order": "PRIVATE"}},
+        {"id": "tell", "depends_on": ["gate"], "http": {"url": "https://hooks.example/PRIVATE"}},
+    ]
+    publish(http, {"name": "ship", "input": {"order": {"type": "string"}}, "steps": steps})
+    run = ok(http.post("/runs", json={"workflow": "ship", "input": {"order": "PRIVATE"}}), 201)["id"]
+    strategy = {"actions": ["price"], "params": {"order": ["PRIVATE"]}}
+    goal = {"desc": "Quote", "metric": "size(results)", "target": 1, "strategies": [strategy]}
+    goal_id = ok(http.post("/goals", json=goal), 201)["id"]
+    (wait,) = until(lambda: ok(http.get("/waits"))["items"])
+
+    open_page(page, served.new_key(tenant, "viewer"), "#/workflows")
+    for address, shown in [
+        ("workflows/ship", "tell"),
+        ("runs", run),
+        (f"runs/{run}", "ship / gate"),
+        ("approvals", "refund"),
+        (f"tasks/{wait['task']}", "look up"),
+        (f"goals/{goal_id}", "Best setting"),
+    ]:
+        page.goto(f"#/{address}")
+        expect(page.locator("main")).to_contain_text(shown)
+        assert "PRIVATE" not in page.inner_text("main")
