@@ -5,14 +5,15 @@ import pytest
 from wsaios import LaneSpec, Processes
 from wsaios.engines.local.process.scaling import CpuLimitWatch
 from wsaios.sdk.lane_worker import WorkerOptions, WorkerProgram
-from wsaios.system import cpus
+from wsaios.system import cgroups, cpus, memory
 
 
 @pytest.fixture
 def cgroup(tmp_path, monkeypatch):
     """The empty cgroup folder of a container on a node with 16 CPUs."""
     (tmp_path / "cpu").mkdir()
-    monkeypatch.setattr(cpus, "_CGROUP", tmp_path)
+    monkeypatch.setattr(cgroups, "_MOUNT", tmp_path)
+    monkeypatch.setattr(cgroups, "_MEMBERSHIP", tmp_path / "membership")
     monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(16)), raising=False)
     return tmp_path
 
@@ -33,6 +34,29 @@ def test_the_limit_is_rounded_up_to_whole_cpus(cgroup, files, count):
     for name, text in files.items():
         (cgroup / name).write_text(text + "\n")
     assert cpus.usable_cpu_count() == count
+
+
+@pytest.mark.parametrize(
+    "membership, files",
+    [
+        ("0::/system.slice/app.service", {"system.slice/app.service/cpu.max": "200000 100000"}),
+        ("0::/a/b", {"a/cpu.max": "200000 100000", "a/b/cpu.max": "800000 100000", "c/cpu.max": "1 100000"}),
+        ("0::/hidden/by/the/container", {"cpu.max": "200000 100000"}),
+        ("4:cpuset:/\n3:cpu,cpuacct:/a", {"cpu/a/cpu.cfs_quota_us": "200000", "cpu/a/cpu.cfs_period_us": "100000"}),
+    ],
+)
+def test_the_lowest_limit_of_nested_groups_counts(cgroup, membership, files):
+    for name, text in (files | {"membership": membership}).items():
+        (cgroup / name).parent.mkdir(parents=True, exist_ok=True)
+        (cgroup / name).write_text(text + "\n")
+    assert cpus.usable_cpu_count() == 2
+
+
+def test_the_memory_limit_of_a_nested_group_counts(cgroup):
+    (cgroup / "membership").write_text("0::/app.service\n")
+    (cgroup / "app.service").mkdir()
+    (cgroup / "app.service/memory.max").write_text(f"{64 << 20}\n")
+    assert memory.usable_memory_mib() == 64
 
 
 @pytest.mark.parametrize(
