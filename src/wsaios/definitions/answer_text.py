@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.codec.json_nesting import is_too_deep
 
 _MAX_OPENINGS: Final = 1000
@@ -79,4 +80,4 @@ def _decoded(text: str) -> Iterator[Any]:
     if is_too_deep(text):
         return
     with suppress(msgspec.MsgspecError, ValueError, RecursionError):
-        yield msgspec.json.decode(text)
+        yield decode_foreign(text)

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from wsaios.inference.formats.native_messages import NATIVE_MESSAGE
+from wsaios.kernel.codec.foreign_json import decode_foreign
 
 
 class JoinedMessage:
@@ -56,7 +57,7 @@ class JoinedMessage:
             if name == "partial_json":
                 # A tool without parameters sends no JSON, and the token limit may cut it off.
                 with suppress(msgspec.MsgspecError):
-                    block["input"] = msgspec.json.decode("".join(pieces))
+                    block["input"] = decode_foreign("".join(pieces))
             else:
                 block[name] = "".join([block.get(name) or "", *pieces])
         return list(blocks.values())

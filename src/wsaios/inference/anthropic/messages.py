@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.inference.errors import InvalidRequest
+from wsaios.kernel.codec.foreign_json import decode_foreign
 
 Block = dict[str, Any]
 THINKING: Final = ("thinking", "redacted_thinking")
@@ -178,7 +179,7 @@ def _tool_result(message: dict[str, Any], blocks: list[Block]) -> Block:
 def _tool_use(call: dict[str, Any]) -> Block:
     function = call["function"]
     try:
-        arguments = msgspec.json.decode(function.get("arguments") or "{}", type=dict)
+        arguments = decode_foreign(function.get("arguments") or "{}", dict)
     except msgspec.MsgspecError:
         raise InvalidRequest(f"the arguments of the tool call {call['id']!r:.80} are not a JSON object") from None
     return {"type": "tool_use", "id": _tool_id(call["id"]), "name": function["name"], "input": arguments}

@@ -8,6 +8,8 @@ import msgspec
 
 from wsaios.inference.anthropic.messages import THINKING, Block
 from wsaios.inference.anthropic.signed_turns import thinking_blocks
+from wsaios.inference.openai.token_counts import BY_MODEL
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.ports.model import UnusableAnswer
 
 T = TypeVar("T")
@@ -38,6 +40,7 @@ class _Usage(msgspec.Struct):
     speed: str | None = None
     cost: Any = None
     iterations: Any = None
+    model: str | None = None
 
 
 class _Block(msgspec.Struct, omit_defaults=True):
@@ -128,7 +131,7 @@ class ChatChunks:
         for index, pieces in self._pieces.items():
             if index in self._calls:
                 with suppress(msgspec.MsgspecError):
-                    blocks[index]["input"] = msgspec.json.decode("".join(pieces))
+                    blocks[index]["input"] = decode_foreign("".join(pieces))
             else:
                 blocks[index]["text"] = blocks[index].get("text", "") + "".join(pieces)
         return list(blocks.values())
@@ -242,6 +245,8 @@ def _usage(usage: _Usage | None) -> dict[str, Any]:
         counts["cost"] = usage.cost  # OpenRouter
     if usage.cache_creation:
         counts["cache_creation"] = usage.cache_creation
+    if by_model := _counts_by_model(usage):
+        counts[BY_MODEL] = by_model
     return {"usage": counts} | ({"service_tier": "fast" if usage.speed == "fast" else "default"} if usage.speed else {})
 
 
@@ -257,13 +262,19 @@ def _with_iterations(usage: _Usage) -> _Usage:
         cache_writes |= Counter(usage.cache_creation)
     except (msgspec.ValidationError, TypeError):
         # Malformed counts must not spoil an answer that is paid for.
-        return usage
+        return msgspec.structs.replace(usage, iterations=None)
     # The operators of a Counter drop counts of zero, which a client may read.
     totals: dict[str, Any] = {"cache_creation": {**(usage.cache_creation or {}), **cache_writes}}
     for name in _COUNTS:
         summed = sum(getattr(iteration, name) or 0 for iteration in iterations)
         totals[name] = max(summed, getattr(usage, name) or 0)
-    return msgspec.structs.replace(usage, **totals)
+    return msgspec.structs.replace(usage, **totals, iterations=iterations)
+
+
+def _counts_by_model(usage: _Usage) -> list[dict[str, Any]]:
+    """Return the counts of the iterations that name their model, each of which is billed at that model's price."""
+    named = [iteration for iteration in usage.iterations or () if iteration.model]
+    return [{"model": iteration.model, **_usage(iteration).get("usage", {})} for iteration in named]
 
 
 def _input_usage(usage: _Usage | None) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from wsaios.inference.formats.endings import Ending, ending_of_reason, worst_rea
 from wsaios.inference.messages_api.events import Event, block_events, ending_events, start_event
 from wsaios.inference.messages_api.turns import UNSIGNED, Block
 from wsaios.inference.openai.token_counts import counted
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.models.thinking import ThinkingSplitter
 from wsaios.kernel.ports.model import UnusableAnswer
 
@@ -178,7 +179,7 @@ class TranslatedAnswer:
         # Some servers send nothing for a tool without parameters.
         text = "".join(call.arguments).strip() or ("{}" if is_whole else "")
         try:
-            arguments = msgspec.json.decode(text, type=dict)
+            arguments = decode_foreign(text, dict)
         except (msgspec.MsgspecError, RecursionError):
             if not is_whole:
                 return

@@ -33,6 +33,7 @@ from wsaios.inference.openai.rate_limit_headers import allowance_of
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of, event_of, list_or_document_of
 from wsaios.inference.openai.streams.finish_reasons import FinishHabits, StreamEnding, route_of
 from wsaios.inference.openai.streams.server_events import EventReader
+from wsaios.kernel.codec.foreign_json import SplitPairs
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.kernel.ports.trace_context import current_trace
@@ -112,6 +113,7 @@ class HttpClient:
             ConnectionDropped: `finish_habits` takes the stream for one that was cut off.
         """
         ending = StreamEnding(body)
+        pairs = SplitPairs()
         try:
             async with asyncio.timeout(self._timeout_s):
                 response = await self._send(server, path, body)
@@ -129,7 +131,7 @@ class HttpClient:
                                 self.finish_habits.check_stream(server, path, ending)
                                 yield None
                                 return
-                            event = event_of(server, response, data)
+                            event = event_of(server, response, pairs.joined(data))
                             ending.add(event)
                             yield event
                 # With no sign of an end at all, the connection was lost, which says nothing about the server's habits.

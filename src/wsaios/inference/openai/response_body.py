@@ -15,6 +15,7 @@ from wsaios.inference.openai.errors import (
     ConnectionDropped,
 )
 from wsaios.inference.openai.pdf_parts import with_way_round
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.ports.model import UnusableAnswer
 
 _decode_object: Final = msgspec.json.Decoder(dict[str, Any]).decode
@@ -84,10 +85,17 @@ def event_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -> d
     # Every error that `_error_in` finds has this word as a name or as a value.
     if b'"error"' not in data:
         try:
-            return _decode_object(data)
+            return _with_usage(_decode_object(data))
         except (msgspec.MsgspecError, UnicodeDecodeError):
             pass
-    return document_of(server, response, data)
+    return _with_usage(document_of(server, response, data))
+
+
+def _with_usage(event: dict[str, Any]) -> dict[str, Any]:
+    """Return an event with its token counts in the usual place. Groq may have them only in a field of its own."""
+    if "x_groq" in event and isinstance(groq := event["x_groq"], dict) and groq.get("usage") and not event.get("usage"):
+        return event | {"usage": groq["usage"]}
+    return event
 
 
 def _error_in(document: dict[str, Any]) -> dict[str, Any] | None:
@@ -147,8 +155,7 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
 
 def _decode(data: bytes) -> Any:
     """Return the JSON value in `data`, or else its text."""
-    text = data.decode(errors="replace")
     try:
-        return msgspec.json.decode(text)
+        return decode_foreign(data)
     except msgspec.MsgspecError:
-        return text
+        return data.decode(errors="replace")

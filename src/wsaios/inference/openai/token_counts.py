@@ -4,6 +4,8 @@ from typing import Any, Final
 
 from wsaios.kernel.ports.model import ModelOutput
 
+BY_MODEL: Final = "by_model"
+"""The field of ``usage`` in which we pass on the counts of Anthropic's iterations, each with its ``model``."""
 _DETAILS: Final = (
     "prompt_tokens_details",
     "completion_tokens_details",
@@ -72,8 +74,19 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
     for_an_hour = by_kind.get("stored_for_an_hour", 0)
     counts = read, written, cached, stored, reasoning
     return ModelOutput(
-        value, finish_reason, *counts, service_tier=tier, long_cache_write_tokens=for_an_hour, stated_cost_usd=cost
+        value,
+        finish_reason,
+        *counts,
+        service_tier=tier,
+        long_cache_write_tokens=for_an_hour,
+        stated_cost_usd=cost,
+        by_model=_by_model(usage[BY_MODEL]) if BY_MODEL in usage else (),
     )
+
+
+def _by_model(parts: object) -> tuple[tuple[str, ModelOutput], ...]:
+    named = [part for part in parts if isinstance(part, dict) and "model" in part] if isinstance(parts, list) else []
+    return tuple((str(part["model"]), counted(None, None, part)) for part in named)
 
 
 def _stated_cost(usage: dict[str, Any]) -> float | None:

@@ -7,8 +7,6 @@ from datetime import datetime
 from typing import IO, Any, Final
 from urllib.parse import quote
 
-import msgspec
-
 from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import translate
 from wsaios.inference.anthropic.responses import chat_response
@@ -16,6 +14,7 @@ from wsaios.inference.endpoints.server import Server
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.provider_batches.api import CLOCK_SKEW_S, Limits, Search, Status, enclosed, error_of, row_of
 from wsaios.inference.provider_batches.http import BatchHttp
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.providers.provider_batch import Job
 
 LIMITS: Final = Limits(100_000, 256_000_000)
@@ -136,7 +135,7 @@ class AnthropicBatches:
             await self.download(status, file)
             file.seek(0)
             first = next((line for line in file if line.strip()), b"{}")
-        return row_of(job.token, msgspec.json.decode(first).get("custom_id")) is not None
+        return row_of(job.token, decode_foreign(first).get("custom_id")) is not None
 
 
 def _status(batch: dict[str, Any]) -> Status:

@@ -13,6 +13,7 @@ from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.client import HttpClient
 from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.response_body import NOT_SUCCESSFUL, document_of
+from wsaios.kernel.codec.foreign_json import decode_foreign
 
 SILENCE_S: Final = 120.0
 """How long a request may take, or a download may stall. Each megabyte that is sent adds `_S_PER_MEGABYTE`."""
@@ -103,7 +104,7 @@ class BatchHttp(HttpClient):
 def _object_in(server: Server, response: aiohttp.ClientResponse, data: bytes) -> dict[str, Any]:
     """Return the JSON object in a response. The ``error`` of one of Google's operations is not the request's."""
     with suppress(msgspec.DecodeError):
-        match msgspec.json.decode(data):
+        match decode_foreign(data):
             case {"name": str(), "metadata": dict()} as operation:
                 return dict(operation)
     return document_of(server, response, data)

@@ -3,9 +3,8 @@
 import asyncio
 import tempfile
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import IO, Any, Final
-
-import msgspec
 
 from wsaios.engines.invoke.outcomes import failed, raised
 from wsaios.engines.invoke.usage import add_charges
@@ -17,6 +16,7 @@ from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
 from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRow, SentRows, attempt_of
 from wsaios.kernel.batches.batch_definition import Stop
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.costs.prices import BATCH_TIER
 from wsaios.kernel.costs.usage import Charge
 from wsaios.kernel.ids import encode
@@ -26,7 +26,7 @@ from wsaios.kernel.providers.provider_batch import Job
 
 _COMMIT_ROWS: Final = 500
 _COMMIT_BYTES: Final = 4 << 20
-_decode: Final = msgspec.json.Decoder(dict[str, Any]).decode
+_decode: Final = partial(decode_foreign, kind=dict[str, Any])
 Commit = Callable[[int, list[Report]], Awaitable[None]]
 """Commits reports, together with the number of outcomes so far."""
 

@@ -38,6 +38,7 @@ from wsaios.inference.serving.calls import Answer
 from wsaios.inference.serving.estimates import estimate_input
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.meter import Meter
+from wsaios.inference.serving.pricing import no_price
 from wsaios.inference.serving.results import (
     checked_answer,
     is_text_without_limit,
@@ -203,6 +204,7 @@ class AnswerReader:
         self._params = params
         self._adapter = adapter
         self._prices = None if model is None else model.answered_prices
+        self._price_of_other = no_price if model is None else model.price_of_other
         self._api = api
         self._handler = job.handler
         self._origin = job.origin
@@ -230,7 +232,9 @@ class AnswerReader:
         async def call(_: object) -> list[Answer]:
             return [self._output(row, reading, given, response)]
 
-        meter = Meter(self._charge, self._handler, self._prices, remote=True, in_batch=True)
+        meter = Meter(
+            self._charge, self._handler, self._prices, price_of_other=self._price_of_other, remote=True, in_batch=True
+        )
         (answer,) = await meter.call(call, [given])
         answer = checked_answer(given, answer, from_provider=True, online=False)
         if reading.path == _EMBEDDINGS:

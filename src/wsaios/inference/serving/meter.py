@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from itertools import starmap
 from typing import Any, Final
 
 import msgspec
@@ -17,14 +18,22 @@ from wsaios.inference.openai.streams.streamed_answer import StreamedAnswer, on_a
 from wsaios.inference.openai.token_counts import counted
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.estimates import estimate_earlier_calls, estimate_input, estimate_output
-from wsaios.inference.serving.pricing import AnsweredPrices
+from wsaios.inference.serving.pricing import AnsweredPrices, no_price
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.costs.prices import BATCH_TIER
-from wsaios.kernel.costs.usage import BILLION, Charge, Spend
+from wsaios.kernel.costs.prices import BATCH_TIER, PriceList
+from wsaios.kernel.costs.usage import BILLION, USD, Charge, OtherModel, Spend
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 _MAX_TOKENS: Final = 10**9
 _NAME_CHARS: Final = 64
+_COUNTS: Final = (
+    "input_tokens",
+    "output_tokens",
+    "cached_input_tokens",
+    "cache_write_tokens",
+    "long_cache_write_tokens",
+    "reasoning_tokens",
+)
 _UNANSWERED: Final = (ConnectionDropped, ResponseTimeout, asyncio.CancelledError)
 
 
@@ -35,6 +44,7 @@ class Meter:
         charge: Takes the index of a row and the charge for one of its requests.
         handler: That of the model which gets the requests.
         prices: Finds the published price of the model that an answer names.
+        price_of_other: Finds the price of another model at the same provider, by its name there.
         in_batch: Whether the requests went through a provider's batch API.
         remote: Whether the model is on a server. A server may bill a request that it does not answer, or whose tokens
             it does not report, so those tokens are estimated.
@@ -46,10 +56,12 @@ class Meter:
         handler: str,
         prices: AnsweredPrices | None,
         *,
+        price_of_other: Callable[[str], PriceList | None] = no_price,
         remote: bool,
         in_batch: bool = False,
     ) -> None:
         self._prices = prices
+        self._price_of_other = price_of_other
         self._in_batch = in_batch
         self._charge = charge
         self._handler = handler
@@ -130,7 +142,29 @@ class Meter:
                 self._reasons[given.row] = answer.finish_reason
             if unanswered or self._remote:
                 answer = _completed(answer, given, pieces, reported=known, broken=unanswered)
-            self._charge(given.row, self._charge_of(answer))
+            for charge in self._charges_of(answer):
+                self._charge(given.row, charge)
+
+    def _charges_of(self, answer: ModelOutput) -> list[Charge]:
+        """Return the charge for a request, and one for each time that its provider has consulted another model."""
+        # A stated cost already covers all models.
+        if not answer.by_model or answer.stated_cost_usd is not None:
+            return [self._charge_of(answer)]
+        own_model = answer.origin and answer.origin.version
+        others = [(model, part) for model, part in answer.by_model if model != own_model]
+        own_counts = {
+            name: safe_count(getattr(answer, name)) - sum(safe_count(getattr(part, name)) for _, part in others)
+            for name in _COUNTS
+        }
+        return [self._charge_of(replace(answer, **own_counts)), *starmap(self._charge_of_other, others)]
+
+    def _charge_of_other(self, model: str, part: ModelOutput) -> Charge:
+        charge = self._charge_of(part)
+        price = self._price_of_other(model)
+        if price is None:
+            return replace(charge, other_model=OtherModel(None))
+        nanocost = price.nanocost(charge, time.time_ns() // 1000)
+        return replace(charge, other_model=OtherModel(nanocost, price.currency == USD))
 
     def _charge_of(self, answer: ModelOutput) -> Charge:
         """Return a request's counts, with no kind exceeding the total that includes it."""

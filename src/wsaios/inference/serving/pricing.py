@@ -44,6 +44,11 @@ def provider_price(endpoints: Sequence[EndpointConfig], family: str | None) -> P
     return prices[0] if len(rates) == 1 else None
 
 
+def no_price(_name: str) -> PriceList | None:
+    """Stand in for a search of prices where there are none to search."""
+    return None
+
+
 class AnsweredPrices:
     """The published prices of the models that a model's answers name, since its own name may be a deployment's.
 

@@ -231,10 +231,22 @@ class Models:
         """Set the `price` of every model, after any model or price has changed."""
         in_dollars = self.in_dollars()
         for model in self.served.values():
+            model.price_of_other = partial(self._price_beside, model)
             if model.config.price is not None:
                 model.price = model.config.price.price_list()
             else:
                 model.price = provider_price(model.backend.endpoints, model.config.family) if in_dollars else None
+
+    def _price_beside(self, asked: ServedModel, name: str) -> PriceList | None:
+        """Return the price of the model with this name at the provider of `asked`: the user's, or the published one."""
+        endpoints = [msgspec.structs.replace(endpoint, model=name) for endpoint in asked.backend.endpoints]
+        servers = {(endpoint.base_url, name) for endpoint in endpoints}
+        for model in self.served.values():
+            if model.price and any((own.base_url, own.model) in servers for own in model.backend.endpoints):
+                return model.price
+        if (price := self.config.prices.get(name)) is not None:
+            return price.price_list()
+        return provider_price(endpoints, None) if self.in_dollars() else None
 
     def describe_prices(self) -> dict[str, str]:
         """Return the current price and its source, for each model that has one."""

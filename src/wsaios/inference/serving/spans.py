@@ -62,6 +62,12 @@ def _usage(outputs: list[ModelOutput]) -> Attributes:
         attributes["gen_ai.usage.input_tokens"] = sum(safe_count(output.input_tokens) for output in outputs)
     if any(output.output_tokens is not None for output in outputs):
         attributes["gen_ai.usage.output_tokens"] = sum(safe_count(output.output_tokens) for output in outputs)
+    parts = {
+        "gen_ai.usage.cache_read.input_tokens": sum(safe_count(output.cached_input_tokens) for output in outputs),
+        "gen_ai.usage.cache_creation.input_tokens": sum(safe_count(output.cache_write_tokens) for output in outputs),
+        "gen_ai.usage.reasoning.output_tokens": sum(safe_count(output.reasoning_tokens) for output in outputs),
+    }
+    attributes.update((name, count) for name, count in parts.items() if count)
     if reasons := [safe_name(output.finish_reason) for output in outputs if output.finish_reason]:
         attributes["gen_ai.response.finish_reasons"] = reasons
     return attributes

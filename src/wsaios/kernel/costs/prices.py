@@ -127,7 +127,14 @@ def priced(
         price = price_of(charge.handler)
         cost = price.nanocost(charge, now_us) if price is not None and charge.counted else None
         is_dollars = price is not None and price.currency == USD
-        if charge.stated_nanodollars is not None or charge.published_nanodollars is not None:
+        if (other := charge.other_model) is not None:
+            if other.nanocost is None:
+                # Its true cost is unknown, but the price of the model that was asked is closer than nothing.
+                unpriced += cost is not None
+            else:
+                cost = other.nanocost
+                is_dollars = other.is_dollars
+        elif charge.stated_nanodollars is not None or charge.published_nanodollars is not None:
             lacks_price = price is None or (price.free and not is_dollars)
             beside = currencies() if price is None or lacks_price else {price.currency}
             is_declared = price is not None and not price.source

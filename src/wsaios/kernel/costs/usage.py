@@ -164,6 +164,13 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
 NOTHING: Final = Spend()
 
 
+class OtherModel(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The cost of tokens at the price of the model that has used them, in billionths; None if it has no price."""
+
+    nanocost: int | None
+    is_dollars: bool = False
+
+
 class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The tokens of one request to a model, by kind, as in `Usage`. An engine reports it, and the scheduler prices it.
 
@@ -175,6 +182,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
         stated_nanodollars: What the server says that the request costs, if it does.
         published_nanodollars: Its cost at the published price of the model that the answer names, if that has another
             price than the one that the scheduler knows.
+        other_model: Set if these are the tokens of a model that the provider has consulted for the request.
     """
 
     handler: str
@@ -189,6 +197,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
     long_cache_write_tokens: int = 0
     stated_nanodollars: int | None = None
     published_nanodollars: int | None = None
+    other_model: OtherModel | None = None
 
     def spend(self) -> Spend:
         """Return the usage of the request, without a cost."""

@@ -172,7 +172,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     """A step that waits. `subject` is the name of its event or handler; `seconds` is the sleep or the timeout.
 
     Attributes:
-        must_stream: As in `Attempt`.
+        must_stream, omits_echo: As in `Attempt`.
         polls: The step is returned as it is, even if it has not ended.
     """
 
@@ -186,6 +186,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     must_stream: bool = False
     polls: bool = False
     fingerprint: str = ""
+    omits_echo: bool = False
 
 
 class ModelWait(msgspec.Struct, frozen=True, array_like=True):
@@ -257,7 +258,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         replaces: For a child, as in `StepRecord`. It must not be answered from a cache or the index of answers.
         account_error: For a model call below the batch of a command, the cause of its latest failure if that was one.
         refused_steps: For a function, the same for its steps that have failed.
-        must_stream, fingerprint: For a child, as in its `StepWait`.
+        must_stream, fingerprint, omits_echo: For a child, as in its `StepWait`.
     """
 
     recorded: bool = False
@@ -291,6 +292,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     refused_steps: dict[str, AccountError] = {}
     must_stream: bool = False
     fingerprint: str = ""
+    omits_echo: bool = False
 
     def needs_closing(self, state: int) -> bool:
         """Return whether a function that ends in this state may leave children, waits or a clean-up behind."""

@@ -8,12 +8,14 @@ import msgspec
 from wsaios.engines.invoke.durable.errors import reports
 from wsaios.inference.formats.chunks import stream_writer
 from wsaios.inference.formats.native_messages import NATIVE_MESSAGE
+from wsaios.inference.formats.requests import RESPONSES
 from wsaios.inference.formats.responses import error_response
 from wsaios.inference.messages_api.errors import error_type
 from wsaios.inference.messages_api.from_chat import TranslatedAnswer
 from wsaios.inference.messages_api.native_answer import NativeAnswer
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.functions.durable import MAX_COST_REACHED
+from wsaios.kernel.models.response_echo import with_echo
 from wsaios.sdk.agents.http_library import httpx
 from wsaios.sdk.agents.request_parts import digest
 from wsaios.sdk.agents.requests import ModelRequest
@@ -40,6 +42,8 @@ def response_to(request: ModelRequest, result: bytes, key: str) -> tuple[httpx.R
         message, events = _as_message(request, msgspec.json.decode(result), digest(key))
         response = _stream(list(map(_event, events))) if is_streamed else _whole(msgspec.json.encode(message))
         return response, message.get("id")
+    if route.url == RESPONSES:
+        result = with_echo(result, request.body)
     answer_id = _decode_id(result).id
     if not answer_id and route.id_prefix:
         answer_id = route.id_prefix + digest(key)

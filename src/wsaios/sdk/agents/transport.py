@@ -10,6 +10,7 @@ import msgspec
 from wsaios.engines.invoke.context_internals import write_piece
 from wsaios.engines.invoke.failures import store_kind_as
 from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.inference.formats.requests import RESPONSES
 from wsaios.kernel.errors import InvalidInput, TaskFailed, UnknownHandler
 from wsaios.kernel.functions.durable import MAX_COST_REACHED, StepRecord, StepWait
 from wsaios.kernel.functions.step_names import TAKEN_UP
@@ -118,6 +119,7 @@ async def _ask_model(block: Block, sent: httpx.Request) -> httpx.Response:
         arguments=digest.parts,
         streamed=block.stream and spec.kind.writes_text,
         must_stream=bool(request.streaming.get("stream")),
+        omits_echo=request.route.url == RESPONSES,
     )
     key = journal.key(name)
     is_held = was_given_up(journal.earlier, stored_name)

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.inference.formats.responses_api.fields import objects, optional, required, untranslatable, without_nulls
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.errors import InvalidInput
 
 _NAME_CHARS: Final = 64
@@ -80,7 +81,7 @@ def text_arguments(text: str) -> str:
 def text_of(arguments: str) -> str:
     """Reverse `text_arguments`. Arguments of another form are taken as the text itself."""
     with suppress(msgspec.MsgspecError, KeyError):
-        return msgspec.json.decode(arguments, type=dict[str, str])["input"]
+        return decode_foreign(arguments, dict[str, str])["input"]
     return arguments
 
 

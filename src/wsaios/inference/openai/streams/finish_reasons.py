@@ -2,21 +2,25 @@
 
 A proxy that loses its upstream may still send ``[DONE]``. Such a stream has neither a finish reason nor closing token
 counts. Some servers end whole answers that way too, so the verdict depends on what the server has sent before.
+Half a tool call without a finish reason is never a whole answer, even if the proxy adds token counts of its own.
 """
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from wsaios.inference.conversation_memory import current_caller
 from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.endpoints.server import Server
+from wsaios.inference.formats.deltas import has_content
 from wsaios.inference.formats.endings import Ending, ending_of_reason
 from wsaios.inference.openai.errors import ConnectionDropped
+from wsaios.kernel.codec.foreign_json import decode_foreign
+from wsaios.kernel.ports.model import BrokenOffAnswer
 
 Route = tuple[str, str, str]
 """A server's base URL, its model and a path."""
@@ -40,6 +44,11 @@ def has_one_choice(body: Mapping[str, Any]) -> bool:
     return body.get("n") in (None, 1) and not isinstance(body.get("prompt"), list)
 
 
+class _ToolCall(NamedTuple):
+    id: object
+    arguments: list[str]
+
+
 class StreamEnding:
     """Follows how the choices of one stream end.
 
@@ -55,6 +64,7 @@ class StreamEnding:
         self.calls_tools = False
         self._has_one_choice = has_one_choice(body)
         self._has_chunk_without_counts = False
+        self._calls: dict[tuple[str, str], _ToolCall] = {}
 
     def add(self, chunk: dict[str, Any]) -> None:
         """Take the next chunk, which may be malformed."""
@@ -72,6 +82,25 @@ class StreamEnding:
             self.reasons[index] = reason or self.reasons.get(index)
             if isinstance(delta := choice.get("delta"), dict) and delta.get("tool_calls"):
                 self.calls_tools = True
+                self._add_to_calls(index, delta["tool_calls"])
+
+    def unended_arguments(self) -> list[str]:
+        """Return the arguments of the tool calls in the choices that have no finish reason."""
+        return ["".join(call.arguments) for (choice, _), call in self._calls.items() if not self.reasons[choice]]
+
+    def _add_to_calls(self, choice: str, fragments: object) -> None:
+        for fragment in fragments if isinstance(fragments, list) else ():
+            match fragment:
+                case {"function": dict(function)} if has_content(fragment):
+                    key = choice, str(fragment.get("index"))
+                    call = self._calls.get(key)
+                    # Some servers give all calls the same index, or none, so a new id also starts a new call.
+                    if call is None or (fragment.get("id") or call.id) != call.id:
+                        call = self._calls[key] = _ToolCall(fragment.get("id"), [])
+                    if isinstance(arguments := function.get("arguments"), str):
+                        call.arguments.append(arguments)
+                    elif arguments is not None:
+                        call.arguments.append(msgspec.json.encode(arguments).decode())
 
 
 @dataclass(slots=True)
@@ -122,6 +151,7 @@ class FinishHabits:
         if any(ending.reasons.values()):
             self._send_reasons.add(route)
             habit.has_sent_reason = True
+        _check_tool_calls(server, habit, ending)
         if ending.has_closing_counts or all(ending.reasons.values()):
             _note_whole(habit, ending)
             return
@@ -150,6 +180,28 @@ class FinishHabits:
             )
 
 
+def _check_tool_calls(server: Server, habit: _Habit, ending: StreamEnding) -> None:
+    """Raise if a choice without a finish reason has a tool call whose arguments are not complete JSON."""
+    # A server that never sends a finish reason may also send nothing for a tool without parameters.
+    unended = [arguments for arguments in ending.unended_arguments() if arguments or habit.has_sent_reason]
+    if all(map(_is_json, unended)):
+        return
+    message = f"the stream from {server.label} ended in the middle of a tool call, without a finish reason"
+    if not habit.has_sent_reason:
+        # The token limit may have cut it, and would do so again. That must not be waited out like an outage.
+        raise BrokenOffAnswer(message)
+    _count_miss(habit, ending)
+    raise ConnectionDropped(message)
+
+
+def _is_json(text: str) -> bool:
+    try:
+        decode_foreign(text)
+    except (msgspec.MsgspecError, RecursionError):
+        return False
+    return True
+
+
 def _note_whole(habit: _Habit, ending: StreamEnding) -> None:
     habit.misses_in_a_row = 0
     if habit.misses_by_request:
@@ -165,14 +217,19 @@ def _note_miss(habit: _Habit, ending: StreamEnding) -> None:
     habit.misses_in_a_row += 1
     if habit.misses_in_a_row >= _MISSES_OF_A_CHANGED_SERVER:
         habit.is_reliable = False
+    if _count_miss(habit, ending) > 1 and not habit.is_reliable:
+        habit.omits_reasons = True
+        habit.misses_by_request.clear()
+
+
+def _count_miss(habit: _Habit, ending: StreamEnding) -> int:
+    """Count a rejected stream, and return how many its request has had."""
     misses = habit.misses_by_request
     if len(misses) >= _REMEMBERED_REQUESTS:
         del misses[next(iter(misses))]
     key = _key_of(ending.body)
     misses[key] += 1
-    if misses[key] > 1 and not habit.is_reliable:
-        habit.omits_reasons = True
-        misses.clear()
+    return misses[key]
 
 
 def _key_of(body: Mapping[str, Any]) -> int:

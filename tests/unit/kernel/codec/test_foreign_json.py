@@ -1,0 +1,46 @@
+"""JSON with halves of surrogate pairs."""
+
+import json
+import random
+
+import msgspec
+import pytest
+
+from wsaios.kernel.codec.foreign_json import SplitPairs, decode_foreign
+
+
+@pytest.mark.parametrize(
+    "data, text",
+    [
+        (rb'"a\ud83d"', "a\ufffd"),
+        (rb'"\uDE00\ud83d\ude00"', "\ufffd😀"),
+        (rb'"\ud83d\ud83d\ude00"', "\ufffd😀"),
+        (rb'"\\ud83d \ud83d"', "\\ud83d \ufffd"),
+        (b'"\xff"', "\ufffd"),
+    ],
+)
+def test_what_utf_8_cannot_store_is_replaced(data, text):
+    assert decode_foreign(data) == text
+
+
+def test_invalid_json_still_raises():
+    with pytest.raises(msgspec.DecodeError):
+        decode_foreign(rb'{"a": "\ud83d')
+
+
+def test_a_text_that_is_split_anywhere_arrives_whole_in_each_choice():
+    rng = random.Random(1)
+    for _ in range(200):
+        texts = ["".join(rng.choices('a"\\😀🥐', k=6)) for _ in range(2)]
+        units = [text.encode("utf-16-le") for text in texts]
+        received = ["", ""]
+        pairs = SplitPairs()
+        while any(units):
+            index = rng.randrange(2)
+            size = 2 * rng.randint(1, 3)
+            piece = units[index][:size].decode("utf-16-le", "surrogatepass")
+            units[index] = units[index][size:]
+            received[index] += decode_foreign(pairs.joined(json.dumps({"index": index, "text": piece}).encode()))[
+                "text"
+            ]
+        assert received == texts
