@@ -12,7 +12,7 @@ from wsaios.kernel.functions.transcript import Part, TranscriptStep
 from wsaios.kernel.reports.views import about, amount
 
 _LABEL_WIDTH: Final = 10
-_USUAL_ENDINGS: Final = (None, "stop", "tool_calls", "completed")
+_USUAL_ENDINGS: Final = (None, "stop", "tool_call")
 
 Line = tuple[str, str]
 """A label and its text, which may have several lines."""
@@ -39,6 +39,10 @@ def part_text(part: Part) -> str:  # noqa: PLR0911  # one for each type
             return f"{name}({_text(arguments)})"
         case {"type": "tool_call_response", "response": response}:
             return response if isinstance(response, str) else "\n".join(map(part_text, response))
+        case {"type": "server_tool_call", "name": name, "server_tool_call": call}:
+            return f"{name}({_text(call)})"
+        case {"type": "server_tool_call_response", "server_tool_call_response": response}:
+            return _text(response)
         case {"type": "blob", "mime_type": media_type, "bytes": size_bytes}:
             return f"[{media_type}, {amount(size_bytes, 'byte')}]"
         case {"type": "uri", "uri": uri}:

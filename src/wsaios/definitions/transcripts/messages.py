@@ -3,26 +3,51 @@
 Requests are converted before anything has validated them, so a value of an unknown form becomes its JSON text.
 """
 
-import re
 from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
 
 from wsaios.definitions.credentials import CONNECTION_ADVICE, HIDDEN, without_credentials
+from wsaios.definitions.transcripts.attachments import attachment_in, without_attachments
+from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.functions.transcript import Message, Part
 from wsaios.kernel.models.answer_text import is_response
-from wsaios.kernel.storage import blobs
 
-_MODALITIES: Final = ("image", "audio", "video")
 _TOOL_LISTS: Final = frozenset({"tools", "mcp_servers", "data_sources"})
 _OWN_TOOLS: Final = ("function", "custom", "namespace")
 _NAMING_FIELDS: Final = ("type", "name", "server_label")
 _OPAQUE_FIELDS: Final = frozenset({"cache_control", "encrypted_content"})
+_HOSTED_CALLS: Final = (
+    "web_search_call",
+    "file_search_call",
+    "code_interpreter_call",
+    "image_generation_call",
+    "mcp_call",
+)
+"""The items of the Responses API for tools that the provider runs. Each has its own result."""
+_OWN_PART_TYPES: Final = frozenset(
+    {
+        "text",
+        "reasoning",
+        "tool_call",
+        "tool_call_response",
+        "blob",
+        "uri",
+        "embeddings",
+        "server_tool_call",
+        "server_tool_call_response",
+    }
+)
+_FINISH_REASONS: Final = {
+    "tool_calls": "tool_call",
+    "function_call": "tool_call",
+    "max_output_tokens": "length",
+    "failed": "error",
+}
+"""OpenTelemetry's names for the APIs' reasons, where they differ."""
 _MAX_ARGUMENT_DEPTH: Final = 50
 """Deeper arguments stay text, so that a model cannot make its transcript too deep to decode."""
-_BLOB: Final = re.compile(rf"wsaios-blob:({blobs.NAME}):({blobs.MEDIA_TYPE})")
-_SECRET_IN_URL: Final = re.compile(r"(?<=://)[^/?#]*(?=@)|(?<=\?).+")
 
 
 def messages_of(item: Any) -> list[Message]:  # noqa: PLR0911  # one for each form
@@ -51,7 +76,7 @@ def response_messages(result: Any) -> list[Message] | None:
             return [_choice(choice) for choice in choices]
         case {"output": list(items)} if is_response(result):
             parts = [part for item in items for message in messages_of(item) for part in message["parts"]]
-            return [_answer(parts, result.get("status"))]
+            return [_answer(parts, _ending_of(result, parts))]
         case {"object": "list", "data": [{"embedding": _}, *_] as vectors}:
             return [_answer([{"type": "embeddings", "count": len(vectors)}], None)]
         case {"kind": "response", "parts": list(parts), "model_name": _}:
@@ -101,7 +126,19 @@ def _message(role: str, parts: list[Part]) -> Message:
     return {"role": role, "parts": parts}
 
 
+def _ending_of(response: dict[str, Any], parts: list[Part]) -> object:
+    """Return the finish reason that an answer of the Responses API amounts to."""
+    match response:
+        case {"status": "completed"}:
+            return "tool_call" if any(part["type"] == "tool_call" for part in parts) else "stop"
+        case {"status": "incomplete", "incomplete_details": {"reason": str(reason)}}:
+            return reason
+    return response.get("status")
+
+
 def _answer(parts: list[Part], finish_reason: object) -> Message:
+    if isinstance(finish_reason, str):
+        finish_reason = _FINISH_REASONS.get(finish_reason, finish_reason)
     return {"role": "assistant", "parts": parts, "finish_reason": finish_reason}
 
 
@@ -124,16 +161,28 @@ def _split_off_responses(role: str, message: dict[str, Any]) -> list[Message]:
 
 
 def _parts_of_message(message: dict[str, Any]) -> list[Part]:
+    if (blocks := _native_blocks(message)) is not None:
+        return _parts(blocks) + _parts(message.get("refusal"))
     parts = _parts(message.get("reasoning_content") or message.get("reasoning"), "reasoning")
-    for field in ("content", "refusal", "tool_calls"):
+    for field in ("content", "images", "refusal", "tool_calls"):
         parts += _parts(message.get(field))
-    if isinstance(call := message.get("function_call"), dict):
+    if isinstance(call := message.get("function_call"), dict) and any(call.values()):
         parts.append(_call(None, call))
     if isinstance(audio := message.get("audio"), dict):
         parts += _parts(audio.get("transcript"))
     if tools := message.get("tools"):
         parts += _parts([{"type": "tools", "tools": tools}])
     return parts
+
+
+def _native_blocks(message: dict[str, Any]) -> list[Any] | None:
+    """Return Claude's own content if a chat message carries it. Only that has the calls of hosted tools."""
+    if isinstance(native := message.get("anthropic_message"), str):
+        with suppress(msgspec.MsgspecError, RecursionError):
+            match decode_foreign(native):
+                case {"content": list(blocks)}:
+                    return blocks
+    return None
 
 
 def _parts(content: Any, text_type: str = "text") -> list[Part]:
@@ -155,23 +204,39 @@ def _part(part: Any, text_type: str) -> Part:  # noqa: PLR0911  # one for each f
         case {"type": "tool_result"}:
             return _response(part.get("tool_use_id"), part.get("content"))
         case {"type": str(kind)}:
-            return _attachment(part) or _other_part(kind, part)
+            return _other_part(kind, part)
     return {"type": text_type, "content": _text(part)}
 
 
 def _other_part(kind: str, part: dict[str, Any]) -> Part:
-    """Keep a part of another type, such as the call of a hosted tool, unless it could be taken for a converted one."""
-    shown = without_secrets({name: value for name, value in part.items() if name not in _OPAQUE_FIELDS})
-    if kind in {"text", "reasoning", "tool_call", "tool_call_response", "blob", "uri", "embeddings"}:
-        return {"type": "text", "content": _text(shown)}
-    return shown
+    """Convert an attachment or a hosted tool's part. Keep any other, unless it could be taken for a converted one."""
+    if kind not in _HOSTED_CALLS and (attachment := attachment_in(part)):
+        return attachment.description
+    shown: Part = without_attachments(without_secrets(_readable(part)))
+    if kind in _HOSTED_CALLS or kind in {"server_tool_use", "mcp_tool_use"}:
+        name = shown.pop("name", kind.removesuffix("_call"))
+        return {"type": "server_tool_call", "id": shown.pop("id", None), "name": name, "server_tool_call": shown}
+    if kind.endswith("_tool_result"):
+        call_id = shown.pop("tool_use_id", None)
+        return {"type": "server_tool_call_response", "id": call_id, "server_tool_call_response": shown}
+    return {"type": "text", "content": _text(shown)} if kind in _OWN_PART_TYPES else shown
+
+
+def _readable(part: Any) -> Any:
+    """Return a part without the fields that only its provider can read, also in the list of its content."""
+    if not isinstance(part, dict):
+        return part
+    fields = {name: value for name, value in part.items() if name not in _OPAQUE_FIELDS}
+    if isinstance(content := fields.get("content"), list):
+        fields["content"] = list(map(_readable, content))
+    return fields
 
 
 def _call(call_id: object, call: dict[str, Any]) -> Part:
     given = arguments = call.get("arguments", call.get("input"))
     if isinstance(arguments, str):
         with suppress(msgspec.MsgspecError, RecursionError):
-            arguments = msgspec.json.decode(arguments)
+            arguments = decode_foreign(arguments)
     if _is_deeper(arguments, _MAX_ARGUMENT_DEPTH):
         arguments = _text(given)
     return {"type": "tool_call", "id": call_id, "name": call.get("name"), "arguments": arguments}
@@ -189,44 +254,6 @@ def _response(call_id: object, content: Any) -> Part:
     is_text = all(part["type"] == "text" for part in parts)
     response = "".join(part["content"] for part in parts) if is_text else parts
     return {"type": "tool_call_response", "id": call_id, "response": response}
-
-
-def _attachment(part: dict[str, Any]) -> Part | None:
-    """Describe an attachment by its type and size, or by its URL. Return None if the part is no attachment."""
-    match part:
-        case {"source": {"type": "base64", "media_type": str(media_type), "data": str(data)}}:
-            return _blob(media_type, _decoded_bytes(data))
-        case {"input_audio": {"data": str(data), "format": audio_format}}:
-            return _blob(f"audio/{audio_format}", _decoded_bytes(data))
-        case (
-            {"image_url": {"url": str(url)} | str(url)}
-            | {"video_url": {"url": str(url)}}
-            | {"audio_url": {"url": str(url)}}
-            | {"source": {"url": str(url)}}
-            | {"file": {"file_data": str(url)}}
-            | {"file_data": str(url)}
-            | {"file_url": str(url)}
-        ):
-            return _linked(url)
-    return None
-
-
-def _linked(url: str) -> Part:
-    if stored := _BLOB.fullmatch(url):
-        return _blob(stored[2], blobs.size_of(stored[1]))
-    if "://" in url[:20]:
-        return {"type": "uri", "uri": _SECRET_IN_URL.sub(HIDDEN, url)}
-    header, _, data = url.rpartition(";base64,")
-    return _blob(header.removeprefix("data:") or "application/octet-stream", _decoded_bytes(data))
-
-
-def _blob(media_type: str, size_bytes: int) -> Part:
-    modality = next((name for name in _MODALITIES if media_type.startswith(name)), "document")
-    return {"type": "blob", "modality": modality, "mime_type": media_type, "bytes": size_bytes}
-
-
-def _decoded_bytes(base64: str) -> int:
-    return len(base64.rstrip("=")) * 3 // 4
 
 
 def _text(value: Any) -> str:

@@ -161,6 +161,38 @@ async def test_large_results_are_spread_over_pages_and_none_is_left_out(schedule
     assert [entry.result for entry in await task.transcript()] == [str(number) * 1000 for number in range(5)]
 
 
+async def test_later_pages_read_the_steps_again_only_if_their_snapshot_is_gone(scheduler, monkeypatch):
+    async def handler(context: Context):
+        for number in range(5):
+            await context.step("load", echo, str(number) * 1000)
+
+    outlines = []
+    read = reader.outline
+    monkeypatch.setattr(reader, "_PAGE_BYTES", 2000)
+    monkeypatch.setattr(reader, "outline", lambda records: outlines.append(records) or read(records))
+    task = await start(scheduler, handler)
+    await task.result(LIMIT_S)
+    entries = await task.transcript()
+    assert (len(entries), len(outlines)) == (5, 1)
+    cursor = (await page_of(scheduler, task)).next
+    pages = [await page_of(scheduler, task, cursor=cursor) for _ in range(2)]
+    assert ([page.items for page in pages], len(outlines)) == ([entries[2:4]] * 2, 3)
+
+
+async def test_an_attachment_in_a_steps_result_is_only_described(scheduler):
+    upload = {"type": "input_file", "filename": "a.pdf", "file_data": "data:application/pdf;base64,AAAA"}
+    product = {"image_url": "https://shop.example/lamp.png?size=2"}
+
+    async def handler(context: Context):
+        await context.step("load", echo, [upload, product])
+
+    task = await start(scheduler, handler)
+    await task.result(LIMIT_S)
+    described = {"type": "blob", "modality": "document", "mime_type": "application/pdf", "bytes": 3}
+    assert (await task.transcript())[0].result == [upload | {"file_data": described}, product]
+    assert (await task.steps())[0].result == [upload, product]
+
+
 async def test_following_a_task_returns_only_what_is_open_or_has_changed(scheduler):
     async def handler(context: Context):
         await context.step("old", echo, 1)

@@ -17,6 +17,14 @@ def blob(modality, media_type, size_bytes):
     return {"type": "blob", "modality": modality, "mime_type": media_type, "bytes": size_bytes}
 
 
+def link(modality, uri):
+    return {"type": "uri", "modality": modality, "uri": uri}
+
+
+def hosted(call_id, name, **fields):
+    return {"type": "server_tool_call", "id": call_id, "name": name, "server_tool_call": fields}
+
+
 CALL = {"type": "tool_call", "id": "c1", "name": "pay", "arguments": {"amount": 42}}
 RESPONSE = {"type": "tool_call_response", "id": "c1", "response": "paid"}
 FUNCTION = {"name": "pay", "arguments": '{"amount": 42}'}
@@ -38,7 +46,11 @@ PNG = "data:image/png;base64,AAAAAA=="
         ({"type": "function_call", "call_id": "c1", **FUNCTION}, "assistant", CALL),
         ({"role": "tool", "tool_call_id": "c1", "content": [{"text": "pa"}, {"text": "id"}]}, "tool", RESPONSE),
         ({"type": "function_call_output", "call_id": "c1", "output": "paid"}, "tool", RESPONSE),
-        ({"type": "web_search_call", "encrypted_content": "x"}, "assistant", {"type": "web_search_call"}),
+        (
+            {"type": "web_search_call", "id": "w1", "encrypted_content": "x"},
+            "assistant",
+            hosted("w1", "web_search", type="web_search_call"),
+        ),
         ({"role": "system", "tools": [{"type": "x"}]}, "system", {"type": "tools", "tools": [{"type": "x"}]}),
         ({"type": "shell_call_output"}, "tool", {"type": "shell_call_output"}),
     ],
@@ -63,7 +75,9 @@ def test_a_tools_result_is_split_from_the_users_words():
         ({"input_audio": {"data": "AAAA", "format": "wav"}}, blob("audio", "audio/wav", 3)),
         ({"file": {"file_data": "AAAA"}}, blob("document", "application/octet-stream", 3)),
         ({"image_url": f"wsaios-blob:{'0' * 64}:99:image/png"}, blob("image", "image/png", 99)),
-        ({"file_url": "https://a:b@x.test/f?sig=c"}, {"type": "uri", "uri": "https://<redacted>@x.test/f?<redacted>"}),
+        ({"file_url": "https://a:b@x.test/f?sig=c"}, link("document", "https://<redacted>@x.test/f?<redacted>")),
+        ({"document_url": "https://x.test/f?sig=c"}, link("document", "https://x.test/f?<redacted>")),
+        ({"type": "image", "source": {"url": "https://x.test/f"}}, link("image", "https://x.test/f")),
     ],
 )
 def test_an_attachment_is_only_described(attachment, part):
@@ -82,6 +96,59 @@ def test_an_attachment_is_only_described(attachment, part):
 )
 def test_a_result_becomes_an_answer(result, parts, finish_reason):
     assert answer_messages(result, "stop") == [{"role": "assistant", "parts": parts, "finish_reason": finish_reason}]
+
+
+@pytest.mark.parametrize(
+    "fields, reason",
+    [
+        ({"status": "completed"}, "stop"),
+        ({"status": "completed", "output": [{"type": "function_call", **FUNCTION}]}, "tool_call"),
+        ({"status": "incomplete", "incomplete_details": {"reason": "max_output_tokens"}}, "length"),
+        ({"status": "incomplete", "incomplete_details": {"reason": "content_filter"}}, "content_filter"),
+        ({"choices": [{"finish_reason": "tool_calls", "message": {}}]}, "tool_call"),
+    ],
+)
+def test_finish_reasons_have_opentelemetrys_names(fields, reason):
+    [answer] = answer_messages({"object": "response", "output": []} | fields, None)
+    assert answer["finish_reason"] == reason
+
+
+def test_an_empty_function_call_is_no_call():
+    message = {"role": "assistant", "content": "Hi", "function_call": {"name": "", "arguments": ""}}
+    assert messages_of(message)[0]["parts"] == [text("Hi")]
+
+
+def test_claudes_hosted_tools_are_shown():
+    page = {"type": "web_search_result", "url": "https://x.test/ferry"}
+    blocks = [
+        {"type": "server_tool_use", "id": "s1", "name": "web_search", "input": {"query": "ferry"}},
+        {"type": "web_search_tool_result", "tool_use_id": "s1", "content": [page | {"encrypted_content": "x"}]},
+        {"type": "text", "text": "At nine."},
+    ]
+    native = msgspec.json.encode({"content": blocks}).decode()
+    message = {"role": "assistant", "content": "At nine.", "anthropic_message": native}
+    result = {"type": "web_search_tool_result", "content": [page]}
+    assert answer_messages({"choices": [{"message": message}]}, None)[0]["parts"] == [
+        hosted("s1", "web_search", type="server_tool_use", input={"query": "ferry"}),
+        {"type": "server_tool_call_response", "id": "s1", "server_tool_call_response": result},
+        text("At nine."),
+    ]
+
+
+@pytest.mark.parametrize(
+    "item",
+    [
+        {"type": "computer_call_output", "output": {"type": "computer_screenshot", "image_url": PNG}},
+        {"type": "image_generation_call", "result": "AAAAAA=="},
+        {"type": "code_interpreter_call", "outputs": [{"type": "image", "url": PNG}]},
+        {"role": "assistant", "images": [{"type": "image_url", "image_url": {"url": PNG}}]},
+        {"type": "web_fetch_tool_result", "content": {"type": "image", "data": "AAAAAA==", "mimeType": "image/png"}},
+    ],
+)
+def test_an_image_inside_an_item_is_only_described(item):
+    shown = msgspec.json.encode(messages_of(item))
+    assert b"AAAA" not in shown
+    assert msgspec.json.encode(blob("image", "image/png", 4)) in shown
 
 
 HOSTED = {"type": "mcp", "server_label": "crm", "server_url": "https://x.test/SECRET/mcp"}

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
+from wsaios.definitions.transcripts.attachments import without_attachments
 from wsaios.definitions.transcripts.messages import answer_messages
 from wsaios.kernel.functions.durable import TaskStep
 from wsaios.kernel.functions.transcript import TranscriptStep
@@ -22,7 +23,7 @@ def entry_of(listed: Listed, view: TaskStep, *, finished: bool) -> TranscriptSte
     """Return the entry for a step, as far as its own record tells. `finished` says that its task has ended."""
     duration_s = None if view.ended_at is None else (view.ended_at - view.started_at).total_seconds()
     entry = TranscriptStep(
-        **asdict(view),
+        **asdict(replace(view, result=without_attachments(view.result))),
         id=listed.id,
         label=listed.name.label,
         duration_s=duration_s,
@@ -31,7 +32,7 @@ def entry_of(listed: Listed, view: TaskStep, *, finished: bool) -> TranscriptSte
     if tool := listed.name.tool:
         if listed.step.state == "waiting":
             entry = replace(entry, state="interrupted" if finished else "running")
-        result = _returned_by_tool(view.result) if listed.name.purpose == "agent_tool" else view.result
+        result = _returned_by_tool(entry.result) if listed.name.purpose == "agent_tool" else entry.result
         return replace(entry, kind="tool", tool=tool, result=result)
     if listed.name.purpose == "agent_request":
         model = view.result.get("model_name") if isinstance(view.result, dict) else None

@@ -1,6 +1,9 @@
 """Answer the request for a page of a transcript."""
 
 import asyncio
+import secrets
+from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
@@ -27,6 +30,47 @@ from wsaios.scheduler.service.transcripts.outline import Listed, outline
 _PAGE_BYTES: Final = 4 << 20
 _SCAN_RECORDS: Final = 1000
 _LINKED_ROWS: Final = 20
+_GROUP_STEPS: Final = 100
+_SNAPSHOT_S: Final = 30.0
+_MAX_SNAPSHOTS: Final = 4
+
+
+class _Cursor(msgspec.Struct, frozen=True, array_like=True):
+    """The `Listed.position` of a page's last step, and the name of the snapshot that the page came from."""
+
+    started_us: int
+    id: str
+    snapshot: str = ""
+
+
+@dataclass
+class _Snapshot:
+    """A task's steps as one page has read them. The next page carries on with it, unless it has expired."""
+
+    task: TaskView
+    steps: list[Listed]
+    conversations: Conversations | None = None
+
+
+class _Page:
+    """Collects entries with their messages."""
+
+    def __init__(self, conversations: Conversations) -> None:
+        self.items: list[TranscriptStep] = []
+        self._conversations = conversations
+        self._size_bytes = 0
+
+    @property
+    def is_full(self) -> bool:
+        return self._size_bytes > _PAGE_BYTES
+
+    def fill(self, entries: list[tuple[Listed, TranscriptStep]]) -> None:
+        """Add the first of these entries, until the page is full."""
+        for listed, entry in entries:
+            if self.is_full:
+                break
+            self.items.append(with_model_call(entry, listed, self._conversations))
+            self._size_bytes += len(msgspec.json.encode(self.items[-1]))
 
 
 class TranscriptReader:
@@ -36,6 +80,7 @@ class TranscriptReader:
         self._reads = reads
         self._records = records
         self._inspector = inspector
+        self._snapshots: dict[tuple[int, str], _Snapshot] = {}
 
     async def page(self, request: requests.TaskTranscript) -> bytes:
         """Return the `TranscriptPage` that follows a cursor. It ends after the entry that fills it, so none is cut.
@@ -44,24 +89,49 @@ class TranscriptReader:
             InvalidInput, UnknownTask
         """
         limit = check_integer("limit", request.limit, 1, PAGE_ENTRIES)
-        after = _position_in(request.cursor)
+        cursor = _decode_cursor(request.cursor)
         task = await self._inspector.view(request.task)
-        records = await self._scan(STEPS, request.task) if task.row.body.durable else []
-        steps = await asyncio.to_thread(outline, records)
+        snapshot = self._snapshots.pop((request.task, cursor.snapshot), None) or await self._snapshot(task)
+        steps = snapshot.steps
+        after = cursor.started_us, cursor.id
         wanted = [listed for listed in steps if listed.position > after and _has_changed(listed, request.since_us)]
-        entries = await self._entries(task, wanted[:limit])
-        has_calls = any(listed.step.kind == "call" for listed in wanted[:limit])
-        kept = await self._scan(REQUESTS, request.task) if has_calls else []
-        items = await asyncio.to_thread(_filled_page, request.task, steps, kept, entries)
+        items = await self._items(snapshot, wanted[:limit])
         changed_us = max((listed.step.ended_us for listed in steps), default=None)
         page = TranscriptPage(
             items=items,
-            next=_cursor_after(wanted[len(items) - 1]) if len(items) < len(wanted) else None,
+            next=self._keep(snapshot, wanted[len(items) - 1]) if len(items) < len(wanted) else None,
             total=len(steps),
             as_of=moment_or_none(changed_us),
-            finished=task.outcome is not None,
+            finished=snapshot.task.outcome is not None,
         )
         return msgspec.json.encode(page)
+
+    async def _snapshot(self, task: TaskView) -> _Snapshot:
+        records = await self._scan(STEPS, task.row.id) if task.row.body.durable else []
+        return _Snapshot(task, await asyncio.to_thread(outline, records))
+
+    def _keep(self, snapshot: _Snapshot, last: Listed) -> str:
+        """Keep a snapshot for a short time, and return the cursor of the page that follows the step `last` in it."""
+        cursor = _Cursor(*last.position, secrets.token_hex(8))
+        key = snapshot.task.row.id, cursor.snapshot
+        self._snapshots[key] = snapshot
+        asyncio.get_running_loop().call_later(_SNAPSHOT_S, self._snapshots.pop, key, None)
+        if len(self._snapshots) > _MAX_SNAPSHOTS:
+            del self._snapshots[next(iter(self._snapshots))]
+        return msgspec.json.encode(cursor).hex()
+
+    async def _items(self, snapshot: _Snapshot, steps: list[Listed]) -> list[TranscriptStep]:
+        """Return the entries of the first of these steps, until they fill a page."""
+        task_id = snapshot.task.row.id
+        if snapshot.conversations is None and any(listed.step.kind == "call" for listed in steps):
+            kept = {record.key: record.value for record in await self._scan(REQUESTS, task_id)}
+            snapshot.conversations = await asyncio.to_thread(Conversations, task_id, kept, snapshot.steps)
+        page = _Page(snapshot.conversations or Conversations(task_id, {}, []))
+        for group in _groups(steps):
+            await asyncio.to_thread(page.fill, await self._entries(snapshot.task, group))
+            if page.is_full:
+                break
+        return page.items
 
     async def _entries(self, task: TaskView, steps: list[Listed]) -> list[tuple[Listed, TranscriptStep]]:
         """Pair each step with its entry, which has all but the messages of a child task."""
@@ -98,19 +168,19 @@ class TranscriptReader:
                 return records
 
 
-def _filled_page(
-    task: int, steps: list[Listed], kept: list[Record], entries: list[tuple[Listed, TranscriptStep]]
-) -> list[TranscriptStep]:
-    """Add the messages to the first of these entries, until they fill a page."""
-    conversations = Conversations(task, {record.key: record.value for record in kept}, steps)
-    items: list[TranscriptStep] = []
+def _groups(steps: list[Listed]) -> Iterator[list[Listed]]:
+    """Split steps into groups with at most about a page of results, so that few entries are built in vain."""
+    group: list[Listed] = []
     size_bytes = 0
-    for listed, entry in entries:
-        if size_bytes > _PAGE_BYTES:
-            break
-        items.append(with_model_call(entry, listed, conversations))
-        size_bytes += len(msgspec.json.encode(items[-1]))
-    return items
+    for listed in steps:
+        group.append(listed)
+        size_bytes += len(listed.step.result)
+        if size_bytes > _PAGE_BYTES or len(group) == _GROUP_STEPS:
+            yield group
+            group = []
+            size_bytes = 0
+    if group:
+        yield group
 
 
 def _has_changed(listed: Listed, since_us: int | None) -> bool:
@@ -118,12 +188,8 @@ def _has_changed(listed: Listed, since_us: int | None) -> bool:
     return since_us is None or not ended_us or ended_us >= since_us
 
 
-def _cursor_after(listed: Listed) -> str:
-    return msgspec.json.encode(listed.position).hex()
-
-
-def _position_in(cursor: str) -> tuple[int, str]:
+def _decode_cursor(cursor: str) -> _Cursor:
     try:
-        return msgspec.json.decode(bytes.fromhex(cursor), type=tuple[int, str]) if cursor else (-1, "")
+        return msgspec.json.decode(bytes.fromhex(cursor), type=_Cursor) if cursor else _Cursor(-1, "")
     except (ValueError, msgspec.MsgspecError):
         raise InvalidInput("cursor", f"must be the `next` of an earlier page, not {cursor!r:.80}") from None

@@ -11,7 +11,7 @@ import { workLink } from "../task_details.js";
 import { messageView, partViews } from "./messages.js";
 import { briefValue, foldedJson } from "./texts.js";
 
-const USUAL_ENDINGS = new Set(["stop", "tool_call", "tool_calls", "tool_use", "end_turn", "completed"]);
+const USUAL_ENDINGS = new Set(["stop", "tool_call", "tool_use", "end_turn"]);
 
 export const kindName = (kind) =>
   ({

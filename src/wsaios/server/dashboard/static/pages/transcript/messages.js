@@ -68,6 +68,10 @@ function partView(part, tools) {
         part.name && h("code", {}, part.name),
         Array.isArray(part.response) ? partViews(part.response) : briefValue(part.response ?? null),
       ];
+    case "server_tool_call":
+      return toolCall({ name: part.name, arguments: part.server_tool_call }, []);
+    case "server_tool_call_response":
+      return foldedJson(t("Tool result"), part.server_tool_call_response);
     case "blob":
       return h("small", {}, t("Attachment: {0}, {1} bytes", part.mime_type ?? part.modality, number(part.bytes)));
     case "uri":
