@@ -174,6 +174,17 @@ def test_ask_again_replaces_a_rejected_answer_that_a_new_batch_has_reused(job):
     assert job.run("score", "--ask-again") == 1
 
 
+def test_an_answer_that_was_replaced_in_a_trial_does_not_return_from_a_newer_batch(job):
+    job.options = ("--max-attempts", "1", "--overwrite")
+    job.override = rejecting_once("A")
+    job.rows("a", "b")
+    job.run("score", "--limit", "1", status=1)
+    job.run("score", status=1)
+    assert job.run("score", "--limit", "1", "--ask-again") == 1
+    job.rows("a", "b", "c")
+    assert job.run("score") == 1
+
+
 def test_ask_again_replaces_an_answer_although_the_step_around_it_has_started_again(job):
     job.options = ("--max-attempts", "2")
     job.override = rejecting_once("A")

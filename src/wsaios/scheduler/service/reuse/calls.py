@@ -8,6 +8,7 @@ made several times is looked up by that entry. Any other is looked up by the req
 after the row has changed.
 """
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
 from typing import Final
@@ -44,6 +45,7 @@ def enter_calls(
     number_entries(reads, bound_entries, origins.aliases, replaces)
     repeated = _repeated_elsewhere(reads, origins, entries)
     truncated = _truncated_calls(reads, entries, replaces)
+    superseded = _superseded(reads, origins, [entry for entry in entries + bound_entries if entry.task in replaces])
     wanted = []
     for (row, entry), bound_entry in zip(rows, bound_entries, strict=True):
         row.bound_entry = bound_entry
@@ -51,6 +53,7 @@ def enter_calls(
         if rejected := replaces.get(row.task):
             # These overwrite the entries of the rejected answer with ones that have none.
             row.other_entries += (replace(entry, task=rejected), replace(bound_entry, task=rejected))
+            row.other_entries += tuple(superseded[row.task])
             row.replaces_truncated = rejected in truncated
         else:
             wanted.append((row, bound_entry if entry.digest in repeated else entry))
@@ -90,6 +93,19 @@ def _truncated_calls(reads: Reads, entries: Sequence[IndexEntry], replaces: Mapp
         return set()
     stored = reads.asked(EntriesOfRows(entries[0].batch, entries[0].handler, rejected)).entries
     return {entry.task for entry in stored if entry.completion is not None and entry.completion.truncated}
+
+
+def _superseded(reads: Reads, origins: Origins, entries: Sequence[IndexEntry]) -> dict[int, list[IndexEntry]]:
+    """Return, by call that asks again, entries that withdraw the answers of newer batches to the same request.
+
+    A look-up prefers the newest batch, whose answer is most likely a copy of the rejected one.
+    """
+    withdrawn = defaultdict[int, list[IndexEntry]](list)
+    candidates = candidates_for(reads, entries, origins, only_newest=False) if entries else []
+    for entry, others in zip(entries, candidates, strict=True):
+        newer = [other for other in others if other.batch > entry.batch and other.completion is not None]
+        withdrawn[entry.task] += [replace(other, job="", completion=None, data=b"") for other in newer]
+    return withdrawn
 
 
 def _repeated_elsewhere(reads: Reads, origins: Origins, entries: Sequence[IndexEntry]) -> set[str]:
