@@ -10,7 +10,7 @@ from weakref import WeakSet
 import msgspec
 
 from tests.doubles.ledger_answers import SimReads, answer
-from tests.doubles.ledger_store import CommitApplier, Tables, clone, forget_shards, frozen, prune
+from tests.doubles.ledger_store import CommitApplier, Tables, clone, forget, forget_shards, frozen, prune
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
@@ -113,6 +113,16 @@ class SimLedger:
         if self._epoch != self.tables.epoch:
             raise Fenced(self.name, self._epoch)
         return batch_id not in self.tables.unfinished() and self.tables.batches.pop(batch_id, None) is not None
+
+    def delete_tasks(self, ids: Collection[int]) -> int:
+        """Delete finished tasks. See `Ledger.delete_tasks`."""
+        self._ready()
+        if self._epoch != self.tables.epoch:
+            raise Fenced(self.name, self._epoch)
+        needed = {*self.tables.releases, *(row.task for row in self.tables.steps.values())}
+        free = [number for number in ids if number in self.tables.outcomes and number not in needed]
+        forget(self.tables, free)
+        return len(free)
 
     def erase_deleted(self, *, compact: bool) -> bool:
         """Do nothing: there are no files."""

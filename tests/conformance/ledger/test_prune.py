@@ -196,3 +196,11 @@ def test_pruning_under_a_stale_epoch_is_refused(owner: LedgerOwner) -> None:
     assert owner.ledger.prune(LATER_US, 1) == 0
     with pytest.raises(Fenced):
         owner.ledger.commit(Commit(owner.epoch - 1, owner.now_us, releases=[6]))
+
+
+def test_named_tasks_are_deleted_unless_they_are_unfinished_or_needed(owner: LedgerOwner) -> None:
+    _ended(owner, 1, 2, 3, at_us=LATER_US)
+    owner.add(task(4))
+    owner.write(releases=[2])
+    assert owner.ledger.delete_tasks([1, 2, 4, 5]) == 1
+    assert _left(owner) == [2, 3]

@@ -161,6 +161,15 @@ class SqliteLedger:
             with translated(self.name):
                 return session.pruner.delete_batch(self._epoch, batch_id)
 
+    def delete_tasks(self, ids: Collection[int]) -> int:
+        """Delete finished tasks. See `Ledger.delete_tasks`."""
+        with self._mutex:
+            session = self._require_session()
+            with translated(self.name):
+                removed = session.pruner.delete_tasks(self._epoch, ids)
+            self._has_deleted |= removed > 0
+            return removed
+
     def erase_deleted(self, *, compact: bool) -> bool:
         """Empty the log; with `compact`, first rewrite a small ledger. See `Ledger.erase_deleted`."""
         with self._mutex, translated(self.name):

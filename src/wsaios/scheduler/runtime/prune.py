@@ -130,8 +130,13 @@ class Pruning:
 
     async def _prune_before(self, before_us: int, blobs_before_us: int, pause_s: float) -> int:
         """Delete the work that finished before `before_us`, then its records, and then old unused blobs."""
-        total = await self._prune_rows(before_us, pause_s)
-        total += await self._run_sweep(StepSweep(self._ledger), pause_s)
+        total = 0
+        while True:
+            total += await self._prune_rows(before_us, pause_s)
+            steps = StepSweep(self._ledger)
+            total += await self._run_sweep(steps, pause_s)
+            if not steps.has_deleted_batches:
+                break
         return total + await self._run_sweep(BlobSweep(self._ledger, blobs_before_us), pause_s)
 
     async def _prune_rows(self, before_us: int, pause_s: float) -> int:

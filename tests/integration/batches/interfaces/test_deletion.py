@@ -7,13 +7,14 @@ import uuid
 
 import pytest
 
-from tests.acceptance.model_service import chat
+from tests.acceptance.model_service import chat, error
 from tests.forking import forked
 from tests.integration.batches.interfaces.photos import ASK, data_url, photo, with_image
 from tests.integration.batches.interfaces.ways import CONFIG, HANDLER, finished, rows_of
 from tests.servers.wsaios_serve import Served
-from wsaios import AsyncClient, Client, Scheduler
-from wsaios.kernel.errors import Forbidden, NotPossible, UnknownBatch, UnknownTask
+from wsaios import AsyncClient, Client, Context, Scheduler
+from wsaios.kernel.errors import Forbidden, NotPossible, TaskFailed, UnknownBatch, UnknownTask
+from wsaios.kernel.functions.durable import STEPS
 from wsaios.kernel.ids import decode
 from wsaios.kernel.storage import blobs
 from wsaios.kernel.storage.record import RecordChange
@@ -189,3 +190,48 @@ async def test_pruning_completes_a_deletion_that_was_killed(monkeypatch):
         assert (reads.batch_list(10), len(reads.task_list((), 0, 10))) == ([], 3)
         await asyncio.to_thread(prune, LEDGER, None)
         assert reads.task_list((), 0, 10) == []
+
+
+async def test_the_calls_of_a_function_go_with_its_batch(ledger):
+    scheduler = Scheduler(ledger)
+    scheduler.add_handler("echo", lambda text: text)
+
+    @scheduler.handler(clean_up=False)
+    async def inner(context: Context, text: str):
+        return await context.call("echo", "echo", {"text": text})
+
+    @scheduler.handler(clean_up=False)
+    async def outer(context: Context, text: str):
+        await context.call("one", "inner", {"text": text})
+        await context.call_many("many", "inner", [{"text": text}])
+        return (await scheduler.submit("echo", {"text": "a follow-up"}, idempotency_key=text)).id
+
+    async with scheduler:
+        other = await scheduler.submit("inner", {"text": "other"})
+        await other.result(30)
+        expected = {task.id for task in await scheduler.tasks()}
+        batch = await scheduler.submit_many("outer", [{"text": "private"}], keep=True)
+        follow_up = await batch[0].result(30)
+        await scheduler.result(follow_up, timeout_s=30)
+        await scheduler.delete_batch(batch.id)
+        assert {task.id for task in await scheduler.tasks()} == expected | {follow_up}
+        assert await scheduler.batches() == []
+        steps = await scheduler._wiring.service.records.scan(STEPS, "", "", 100, descending=False)  # noqa: SLF001
+        assert [record.value for record in steps if b"private" in record.value] == []
+
+
+async def test_a_large_request_of_a_step_is_deleted_once_its_call_has_succeeded(ledger, provider):
+    scheduler = Scheduler(ledger)
+    provider.script = lambda request: error(400, "refused") if "failing" in str(request.body) else chat("ok")
+
+    @scheduler.handler(clean_up=False)
+    async def discuss(context: Context, word: str):
+        return await context.call("ask", HANDLER, {"prompt": word + " word" * 250_000})
+
+    async with scheduler:
+        await (await scheduler.submit("discuss", {"word": "good"})).result(30)
+        with pytest.raises(TaskFailed):
+            await (await scheduler.submit("discuss", {"word": "failing"})).result(30)
+        assert len(await stored_blobs(scheduler)) == 2
+        await scheduler._wiring.pruning.round(0)  # noqa: SLF001  # its rounds come every ten minutes
+        assert len(await stored_blobs(scheduler)) == 1

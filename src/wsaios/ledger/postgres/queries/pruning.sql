@@ -97,6 +97,19 @@ WHERE ended_us >= :from_us::bigint AND ended_us < :until_us::bigint AND id < :be
     AND id NOT IN (SELECT unnest(ARRAY(SELECT unnest(parents) FROM intake WHERE parents IS NOT NULL)))
 ORDER BY ended_us, id LIMIT :limit::bigint;
 
+-- name: delete_choose
+-- Select these outcomes in order of finish time, except the tasks of workflow steps and the parents that prune_choose
+-- skips.
+-- Returns: (id, shard, ended_us)
+-- Parameters: ids, pinned (the result of pins_take, run as an earlier statement)
+SELECT id, shard, ended_us FROM outcome
+WHERE id = ANY (:ids::bigint[])
+    AND NOT EXISTS (SELECT 1 FROM release WHERE release.parent = outcome.id)
+    AND NOT EXISTS (SELECT 1 FROM step WHERE step.task = outcome.id AND step.task <> 0)
+    AND pin_of(id) <> ALL (:pinned::integer[])
+    AND id NOT IN (SELECT unnest(ARRAY(SELECT unnest(parents) FROM intake WHERE parents IS NOT NULL)))
+ORDER BY ended_us, id;
+
 -- name: runs_going
 -- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
 -- Parameters: before_us, limit

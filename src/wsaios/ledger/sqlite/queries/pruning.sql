@@ -77,6 +77,14 @@ SELECT json_group_array(json_array(id, shard, ended_us)) FROM (
     ORDER BY ended_us, id LIMIT :limit
 );
 
+-- name: delete_choose
+-- Select these outcomes, except the tasks of workflow steps and parents whose dependents have yet to be notified.
+-- Returns: [[id, shard, ended_us], …]
+-- Parameters: ids: [id, …]
+SELECT json_group_array(json_array(id, shard, ended_us)) FROM outcome
+WHERE id IN (SELECT value FROM json_each(:ids)) AND id NOT IN (SELECT parent FROM release)
+AND NOT EXISTS (SELECT 1 FROM step WHERE step.task = outcome.id AND step.task <> 0);
+
 -- name: runs_going
 -- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
 -- Parameters: before_us, limit

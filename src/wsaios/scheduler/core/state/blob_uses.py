@@ -20,10 +20,13 @@ def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
     # Arguments can refer to a blob only if they contain this mark, which is cheap to look for.
     mark = blobs.MARK
     if payloads_with_blobs := [payload for payload in commit.payloads if mark in payload.data]:
-        shard_of = {task.id: task.shard for task in commit.accepted}
+        accepted = {task.id: task for task in commit.accepted}
         for payload in payloads_with_blobs:
-            tenant = shards[shard_of[payload.id]].tenant
-            _record_use(commit, str(payload.id), [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
+            task = accepted[payload.id]
+            tenant = shards[task.shard].tenant
+            is_call = task.body.durable is not None and task.body.durable.parent
+            holder = f"{task.id}{blobs.OF_CALL}" if is_call else str(task.id)
+            _record_use(commit, holder, [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
     if large_results := [result for result in commit.results if len(result.data) > MAX_PAYLOAD_BYTES]:
         outcomes = {outcome.id: outcome for outcome in commit.ended}
         for result in large_results:

@@ -4,7 +4,8 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
-from wsaios.kernel.ports.ledger import Commit, Ledger
+from wsaios.kernel.ports.ledger import ById, Commit, Ledger
+from wsaios.kernel.states import State
 from wsaios.kernel.storage import blobs
 from wsaios.kernel.storage.record import Record, RecordChange
 from wsaios.scheduler.runtime.sweeps.sweep import Sweep, SweepProgress
@@ -34,14 +35,18 @@ class BlobSweep(Sweep):
         yield from self._visit(blobs.LAST_USED, self._delete_unused)
 
     def _read_uses(self, page: list[Record]) -> None:
-        """Note the blobs that remaining tasks use and those that pruned tasks used, and delete the latter's records."""
+        """Note the blobs that tasks use and those that they have released, and delete the latter's records."""
         # The key of a record of use starts with a task's id, and its value lists blobs.
         task_of = {record.key: int(record.key.partition("/")[0]) for record in page}
         pruned = self._pruned_tasks(set(task_of.values()))
+        calls = tuple(task for key, task in task_of.items() if key.endswith(blobs.OF_CALL))
+        ended_calls = self._ask(ById(calls)).outcomes if calls else []
+        released = {f"{call.id}{blobs.OF_CALL}" for call in ended_calls if call.state == State.SUCCEEDED}
+        released.update(key for key, task in task_of.items() if task in pruned)
         for record in page:
-            hashes = self.progress.released_blobs if task_of[record.key] in pruned else self.progress.used_blobs
+            hashes = self.progress.released_blobs if record.key in released else self.progress.used_blobs
             hashes.update(map(_hash_of, record.value.decode().split("\n")))
-        changes = [RecordChange(blobs.USES, key, None) for key, task in task_of.items() if task in pruned]
+        changes = [RecordChange(blobs.USES, key, None) for key in task_of if key in released]
         self._write(Commit(self._epoch, self._now_us, records=changes))
 
     def _delete_unused(self, page: list[Record]) -> str | None:
