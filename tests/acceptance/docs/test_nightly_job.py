@@ -15,6 +15,7 @@ import pytest
 
 from tests.acceptance.docs.documents import DOCS, blocks
 from tests.acceptance.model_service import Reply, error, model_service
+from wsaios import Client
 
 pytestmark = pytest.mark.slow
 
@@ -101,3 +102,38 @@ def test_the_nightly_job_can_be_left_alone(tmp_path, provider, receiver):
     assert (tmp_path / f"reports/{missed.date()}.txt").read_text() == 'SUM UP THESE TICKETS: ["LAMP","TEA"]'
     assert len(provider.bill) == 1
     assert log.read_text().count(f"run {run['id']} of nightly failed: step 'save' failed") == 1
+
+
+@pytest.mark.critical
+def test_the_function_runs_for_three_nights_and_pays_for_what_is_new(tmp_path, provider):
+    for block in GUIDE:
+        if block.file:
+            (tmp_path / block.file).write_text(block.text)
+    tickets = {f"t{number}": f"ticket {number}" for number in range(100)} | {"empty": ""}
+
+    def night():
+        provider.reset()
+        lines = [f"{key},open,{text}\n" for key, text in tickets.items()]
+        (tmp_path / "tickets.csv").write_text("id,state,text\n" + "".join(lines))
+        summary = follow("batch run tickets.csv --handler", {})
+        assert f"1 of {len(tickets)} rows failed, which is within --max-failed 1%" in summary
+        assert "the ticket has no text" in (tmp_path / "triage.errors.csv").read_text()
+        with Client("wsaios.db") as client:
+            assert len(client.batches()) == 1
+        return summary
+
+    night()
+    assert len(provider.bill) == 300
+
+    tickets |= {"t0": "edited", "t100": "new"}
+    assert "reused: 297 model calls" in night()
+    assert len(provider.bill) == 6
+
+    function = tmp_path / "triage.py"
+    function.write_text(function.read_text().replace("How urgent is", "Rate the urgency of"))
+    assert "reused: 202 model calls" in night()
+    assert len(provider.bill) == 101
+    assert (tmp_path / "triage.csv").read_text("utf-8-sig").splitlines()[:2] == [
+        "id,topic,urgency,reply",
+        "t0,TOPIC OF: EDITED,RATE THE URGENCY OF: EDITED,ANSWER THIS TICKET ABOUT TOPIC OF: EDITED: EDITED",
+    ]

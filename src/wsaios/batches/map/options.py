@@ -41,6 +41,7 @@ REFUSED: Final = {
     "fields_only": "map writes no file; drop the column result from the rows that it returns",
     "overwrite": "map writes no file; to replace a column, name it with into",
     "delete_earlier": "map has no results file that a run could replace; delete old batches with Client.delete_batch",
+    "max_failed": "map has no exit status, and returns failed rows with the cause in the column error",
     "json": "map returns the rows, and prints no JSON",
 }
 """The flags of ``batch run`` that are no options, with the reason."""

@@ -8,6 +8,7 @@ from wsaios.batches.map.frames import Columns, Frame
 from wsaios.batches.plan.into import OPTIONAL_COLUMNS
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.answer_class import AnswerClass
+from wsaios.batches.results.found_fields import FoundFields
 from wsaios.batches.results.reader import SUCCEEDED, Ask
 from wsaios.batches.results.tally import Tally
 from wsaios.batches.results.verbatim import SourceFigures
@@ -42,6 +43,7 @@ class Results:
         self.not_in_source: SourceFigures | None = None
         self.tally = Tally(None)
         self.trial: TrialResults | None = None
+        self.found_fields = FoundFields()
 
     async def read(self, plan: BatchPlan, ask: Ask, batch: int, listener: BatchListener, frame: Frame) -> None:
         """Read all rows of the plan's batch, finished or not, for this frame."""
@@ -52,6 +54,9 @@ class Results:
         async for page in plan.result_pages(reader):
             placed = list(enumerate(page, len(self.values)))
             self.values += [frame.compact(row.value) for row in page]
+            if plan.layout.finds_fields:
+                for row in page:
+                    self.found_fields.add(row.value)
             self.errors += [row.error for row in page]
             self.truncated.update(at for at, row in placed if row.outcome.truncated)
             self.thinking.update((at, row.outcome.thinking) for at, row in placed if row.outcome.thinking)
@@ -69,18 +74,21 @@ class Results:
         return [self.flags.get(at, {}).get(check) for at in range(len(self.values))]
 
     def columns(
-        self, taken: Collection[str], layout: ResultLayout, into: str | None = None
+        self, taken: Collection[str], layout: ResultLayout, into: str | None = None, replaced: Collection[str] = ()
     ) -> tuple[Columns, dict[str, ValueType]]:
         """Return the columns to add, and the types that the schema declares for them.
 
         They are ``result``, the layout's fields, ``correct``, its flags and ``model`` if it has them, ``truncated``,
         ``margin``, ``prompt_warning`` and ``thinking`` if any row has them, and ``error``.
         A name that is in `taken`, or that a field shares with one of the others, gets the prefix ``result_``.
-        With `into`, that is the name of the results and the prefix of all other names, so they replace earlier ones.
+        With `into`, that is the name of the results and the prefix of all other names. They take the place of the
+        columns in `replaced`.
         """
         if into is not None:
             own, types = self.columns((), layout)
-            names = {name: into if name == "result" else f"{into}_{name}" for name in own}
+            kept = set(taken).difference(replaced)
+            beside = free_names([f"{into}_{name}" for name in own if name != "result"], kept, _PREFIX)
+            names = {name: into if name == "result" else beside[f"{into}_{name}"] for name in own}
             # The marks of an earlier call must not stay beside the new results.
             earlier = (f"{into}_{name}" for name in OPTIONAL_COLUMNS if name not in own)
             cleared: Columns = {name: [None] * len(self.values) for name in earlier if name in taken}

@@ -63,8 +63,13 @@ def check_into(
             earlier.add(column_beside(into, "margin"))
         if into == "result":
             earlier |= {"error", *keys}  # a call without `into` gives its columns no prefix
-        if stale := [name for name in names if name in earlier and name not in replaced]:
-            warn(f"this call does not write {listed(stale)}, so the values there are left as they were")
+        warn_of_stale([name for name in names if name in earlier and name not in replaced], warn)
+
+
+def warn_of_stale(names: Sequence[str], warn: Callable[[str], None]) -> None:
+    """Name the columns of an earlier call that stay beside the new results."""
+    if names:
+        warn(f"this call does not write {listed(names)}, so the values there are left as they were")
 
 
 def warn_of_replaced(into: str, columns: InputColumns, replaced: Collection[str], warn: Callable[[str], None]) -> None:
@@ -104,6 +109,15 @@ def replaced_beside(layout: ResultLayout, *, gives_margins: bool) -> set[str]:
     return {column_beside(layout.into, name) for name in names}
 
 
+def earlier_fields(layout: ResultLayout, columns: InputColumns) -> set[str]:
+    """Return the input's columns with the fields of an earlier call. A function's new fields are not yet known."""
+    into = layout.result
+    if not (layout.finds_fields and columns.has_results and into in columns.names):
+        return set()
+    keys = {key for result in columns.cells(into) if isinstance(result, dict) for key in result}
+    return {column_beside(into, key) for key in keys}.intersection(columns.names).difference(columns.wanted)
+
+
 def make_room_in_file(
     request: BatchRequest,
     kept: KeptColumns | None,
@@ -129,6 +143,7 @@ def make_room_in_file(
         return (decoded(row.values.get(column)) for row in kept.rows())
 
     columns = InputColumns(names, wanted, cells, has_results)
+    replaced |= earlier_fields(layout, columns)
     check_into(request, columns, replaced, warn)
     warn_of_replaced(into, columns, replaced, warn)
     kept.keep_own_names({into, *replaced})

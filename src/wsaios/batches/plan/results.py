@@ -37,6 +37,7 @@ def plan_layout(
         explode=None if request.explode is None else list_to_explode(request.explode, answer, fields),
         fields_only=request.fields_only,
         into=request.into,
+        finds_fields=request.ends_in_function,
     )
     return joined_layout(layout, split)
 

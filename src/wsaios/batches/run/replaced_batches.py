@@ -103,8 +103,8 @@ def _why_not_replaced(plan: BatchPlan, summary: Summary) -> str:
             return "the run has " + option(name)
     if summary.stopped is not None:
         return "the run has stopped"
-    if summary.unsuccessful:
-        return "not all rows have succeeded"
+    if summary.unsuccessful > plan.request.allowed_failures(summary.rows):
+        return "not all rows have succeeded" if plan.request.max_failed is None else "too many rows have failed"
     if summary.fallbacks:
         return "a fallback has answered in place of the model"
     if summary.out != str(plan.paths.results):

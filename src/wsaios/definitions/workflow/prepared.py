@@ -67,10 +67,15 @@ class PreparedStep:
             self._of_each += self.batch.row_expressions()
             filled_in += self.batch.expressions()
         self.expressions = [*alone, *filled_in]
+        self._filled_in = filled_in
         self.argument_reads = reads(filled_in)
         self.filter_reads = reads([] if self._filter is None else [self._filter])
         self.reads = reads(self.expressions) if alone else self.argument_reads
         self.error_reads = _error_reads(self.expressions)
+
+    def argument_paths(self) -> list[tuple[str, ...]]:
+        """Return the paths of the values that its arguments and options read."""
+        return [reference.path for expression in self._filled_in for reference in expression.references]
 
     def reads_input(self, names: set[str]) -> bool:
         """Return whether an expression may read one of these inputs of the run."""

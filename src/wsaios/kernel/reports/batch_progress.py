@@ -55,6 +55,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         price, spec: For a model, what an estimate needs. A filler with as many tokens stands for its system text.
         revisions: For a model with several endpoints, a digest that changes when other endpoints get its calls.
         falls_back: Whether it is a model in whose place a fallback answers now.
+        model_and_server: For a model, what the function of that name returns; empty if it is not known.
     """
 
     required: tuple[str, ...]
@@ -70,3 +71,4 @@ class HandlerInfo(msgspec.Struct, frozen=True):
     spec: ModelSpec | None = None
     revisions: dict[str, str] = {}
     falls_back: bool = False
+    model_and_server: str = ""

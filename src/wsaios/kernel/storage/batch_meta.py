@@ -31,6 +31,8 @@ class SchedulerKeys(TypedDict, total=False):
     """For the batch of a ``call_many`` that asks again, the id of the earlier one."""
     answered_by: dict[str, list[str]]
     """Each `model_and_server` that has answered its rows, by handler."""
+    called_models: dict[str, list[str]]
+    """The same for the model calls of its functions."""
     answered_by_fallbacks: dict[str, dict[str, int]]
     """The number of answers, by the model that was asked and then by its fallback."""
     model_versions_by_day: dict[str, list[int]]

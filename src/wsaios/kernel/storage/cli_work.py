@@ -32,6 +32,8 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         out: The real path of the file for its output, if the command has one.
         only_foreach: Those of `reuses` that pass on answers only to `foreach` steps and the steps that they depend on.
         sources: By handler and module, a digest of each file of the functions that its steps call.
+        file_steps: The model steps that ask about each row of its input files.
+        file_runs: The ids of the runs whose answers those steps may take, besides `reuses`.
     """
 
     reuses: tuple[str, ...] = ()
@@ -40,6 +42,8 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     out: str = ""
     only_foreach: tuple[str, ...] = ()
     sources: dict[str, dict[str, str]] = {}
+    file_steps: tuple[str, ...] = ()
+    file_runs: tuple[str, ...] = ()
 
 
 def work_command(verb: str, name: str) -> str:

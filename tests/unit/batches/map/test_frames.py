@@ -93,7 +93,7 @@ def test_pandas_values_arrive_as_json_and_the_frame_keeps_its_index_and_types():
     out = run(frame, echo)
     first = {"when": "2024-05-01T12:00:00Z", "kind": "x", "count": 1, "share": 0.7, "month": "2024-05", "7": ["1.5"]}
     assert out["result"].tolist() == [first | {"shop": "a"}, dict.fromkeys(first) | {"shop": "a"}]
-    pd.testing.assert_frame_equal(out.drop(columns=["result", "error"]), before)
+    pd.testing.assert_frame_equal(out.iloc[:, : before.shape[1]], before)
     pd.testing.assert_frame_equal(frame, before)
 
 

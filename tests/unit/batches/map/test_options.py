@@ -26,7 +26,16 @@ class Verdict:
 def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
     command = typer.main.get_command(batch).commands["run"]
     flags = {flag[2:].replace("-", "_") for each in command.params for flag in each.opts if flag.startswith("--")}
-    assert flags - NAMES == {"out", "overwrite", "json", "max_tokens", "explode", "fields_only", "delete_earlier"}
+    assert flags - NAMES == {
+        "out",
+        "overwrite",
+        "json",
+        "max_tokens",
+        "explode",
+        "fields_only",
+        "delete_earlier",
+        "max_failed",
+    }
     assert NAMES - flags - set(ALIASES.values()) == {
         "api_key",
         "hold",
@@ -39,7 +48,7 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
 
 def test_the_typed_options_are_those_that_are_declared():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
-    fields -= {"delete_earlier"}  # it needs a results file
+    fields -= {"delete_earlier", "max_failed"}  # they need a results file, or an exit status
     fields -= {"example_files", "example_notes", "example_numbers"}  # they follow from `examples`
     fields -= {"label_notes", "labels_with_header", "earlier_options"}  # they follow from `labels_file`
     assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading", "explode", "fields_only"} | {

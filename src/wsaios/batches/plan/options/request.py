@@ -10,6 +10,7 @@ import msgspec
 
 from wsaios.batches.plan.options.examples import LABEL_COLUMN, ExampleTable
 from wsaios.batches.plan.options.given_key import check_key
+from wsaios.batches.plan.options.max_failed import check_max_failed, rows_within
 from wsaios.batches.rows.reader import MAX_ROWS
 from wsaios.batches.rows.stored_parts import ON_CONFLICT
 from wsaios.batches.trial.trial import MAX_SAMPLE, check_sample
@@ -122,6 +123,7 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
     explode: Annotated[str | None, Rule(text)] = None
     into: Annotated[str | None, Rule(text)] = None
     conflicts: Annotated[str | None, Rule(one_of(*ON_CONFLICT))] = None
+    max_failed: Annotated[str | None, Rule(check_max_failed)] = None
 
     examples_column: Annotated[str | None, Rule(text)] = None
     folds: Annotated[int | None, Rule(integer(2, _MAX_FOLDS))] = None
@@ -217,6 +219,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         return any(stage.startswith(MODEL) for stage in self.stages)
 
     @property
+    def ends_in_function(self) -> bool:
+        """Whether the results are those of a function."""
+        return not self.stages[-1].startswith(MODEL)
+
+    @property
     def cheap_handlers(self) -> tuple[str, ...]:
         """The cheap model's handler, if there is one."""
         return () if self.cheap_model is None else (MODEL + self.cheap_model,)
@@ -226,6 +233,10 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         """The later stages in the form that the ledger stores, or None if there are none."""
         stages = [{"handler": handler, "buffer": self.buffer, "overflow": self.overflow} for handler in self.then]
         return stages or None
+
+    def allowed_failures(self, rows: int) -> int:
+        """Return how many of these rows may end without a result in a successful run."""
+        return 0 if self.max_failed is None else rows_within(self.max_failed, rows)
 
     def given(self, names: Iterable[str]) -> dict[str, Any]:
         """Return those of the named options that have a value."""

@@ -1,7 +1,7 @@
 """Which answers the model steps of a run may reuse.
 
 Only the rows of batches are in the index of answers. A model step therefore runs as a batch if it may reuse answers, or
-if a later run of a corrected ``workflow run`` command may reuse its answers.
+if a later ``workflow run`` command may reuse its answers.
 """
 
 from itertools import islice
@@ -36,13 +36,21 @@ def set_reuse(draft: Draft, definition: Definition, step: Step, command: Command
     if command is not None and command.fresh:
         meta["fresh"] = True
         reuse = False
-    elif command is not None and command.reuses and step.reuse is None and not reuse:
-        withheld = withheld_runs(definition, step, command)
-        if runs := tuple(run for run in command.reuses if run not in withheld):
+    elif command is not None and step.reuse is None and not reuse:
+        runs = _source_runs(definition, step, command)
+        if runs:
             meta["reuses_from"] = msgspec.to_builtins(Sources(runs, _sibling_batches(definition, step)))
             reuse = True
     if reuse != draft.definition.reuse:
         put_definition(meta, replace(draft.definition, reuse=reuse))
+
+
+def _source_runs(definition: Definition, step: Step, command: CommandOptions) -> tuple[str, ...]:
+    """Return the earlier runs whose answers a step takes if it leaves `reuse` unset."""
+    if step.id in command.file_steps:
+        return tuple(dict.fromkeys((*command.reuses, *command.file_runs)))
+    withheld = withheld_runs(definition, step, command)
+    return tuple(run for run in command.reuses if run not in withheld)
 
 
 def withheld_runs(definition: Definition, step: Step, command: CommandOptions) -> tuple[str, ...]:
