@@ -68,7 +68,7 @@ ORDER_CHECKS: Final = {
     "check_order_entries": "tasks are missing from the queue of their order key, or are wrongly in it",
     "check_order_turns": "tasks have the turn under their order key too early, or will never get it",
 }
-"""More `CHECKS`, for a ledger whose schema can have order keys."""
+"""More `CHECKS`, which read the table of records."""
 
 
 class Write(NamedTuple):

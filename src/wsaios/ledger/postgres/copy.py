@@ -123,7 +123,7 @@ class PostgresCopyEndpoint:
             made = await version_of(session, self.name, self._address.schema)
             if make and not (made and await session.value("copy_epoch")):
                 await upgrade(session, self.name, self._address.schema, self._failpoint)
-            await require(session, self.name, self._address.schema)
+            await require(session, self.name, self._address.schema, any_schema=True)
             # A copy needs every table.
             await upgrade(session, self.name, self._address.schema, self._failpoint)
             ((token, *_),) = await session.rows("copy_owner")

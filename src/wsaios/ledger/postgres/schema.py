@@ -12,7 +12,7 @@ from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.postgres.commit import rollback
 from wsaios.ledger.postgres.driver.session import Session
-from wsaios.ledger.statements import migrations, oldest_usable, warn_of_migration
+from wsaios.ledger.statements import FIRST_RELEASED, migrations, oldest_usable, warn_of_migration
 from wsaios.ledger.transfer import unfinished
 
 _MIGRATION_TIMEOUT_S: Final = 20.0
@@ -130,7 +130,7 @@ async def warn_of_skipped_migrations(session: Session, ledger: str, schema: str)
             )
 
 
-async def require(session: Session, ledger: str, schema: str) -> None:
+async def require(session: Session, ledger: str, schema: str, *, any_schema: bool = False) -> None:
     """Check that a process that does not own the ledger can use its schema. Wait for a migration that is under way.
 
     Raises:
@@ -139,7 +139,7 @@ async def require(session: Session, ledger: str, schema: str) -> None:
     """
     known = len(migrations("postgres"))
     version = await version_of(session, ledger, schema)
-    usable = oldest_usable("postgres", known)
+    usable = FIRST_RELEASED["postgres"] if any_schema else oldest_usable("postgres", known)
     until_s = time.monotonic() + UPGRADE_WAIT_S
     pending = True
     while version < usable and pending and time.monotonic() < until_s:

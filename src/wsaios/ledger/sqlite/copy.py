@@ -51,7 +51,7 @@ class SqliteCopyEndpoint:
                 connection = self._opened = connect(self._path)
                 if make and not (version_of(connection, self.name) and connection.execute(self._sql["copy_epoch"]).get):
                     upgrade(connection, self.name, self._failpoint)
-                require(connection, self.name)
+                require(connection, self.name, any_schema=True)
                 # A copy needs every table.
                 upgrade(connection, self.name, self._failpoint)
                 return str(self._leader()[0])

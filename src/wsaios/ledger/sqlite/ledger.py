@@ -225,7 +225,7 @@ class SqliteLedger:
         with self._mutex, translated(self.name):
             if self._location.path is None:
                 return find_inconsistencies(self._require_session().connection, self._sql)
-            connection = self._reader(self._location.path, half=half)
+            connection = self._reader(self._location.path, half=half, any_schema=True)
             try:
                 return find_inconsistencies(connection, self._sql)
             finally:
@@ -330,14 +330,14 @@ class SqliteLedger:
         if self._location.path is not None and self._holder is None:
             wait_for_upgrade(self.name, self._location.path, self._location.lock, self._lock_wait_s)
 
-    def _reader(self, path: Path, *, half: bool = False) -> apsw.Connection:
+    def _reader(self, path: Path, *, half: bool = False, any_schema: bool = False) -> apsw.Connection:
         self._wait_for_upgrade()
         if not path.exists():
             raise LedgerUnavailable.missing(self.name)
         with translated(self.name, path):
             connection = connect_reader(path)
             try:
-                require(connection, self.name)
+                require(connection, self.name, any_schema=any_schema)
                 if not half:
                     reject_unfinished_copy(connection, self.name)
             except BaseException:

@@ -11,7 +11,7 @@ from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.leadership import holder_of, is_locked
 from wsaios.ledger.sqlite.connection import connect_reader, translated, write_ahead, write_transaction
-from wsaios.ledger.statements import migrations, oldest_usable, statements, warn_of_migration
+from wsaios.ledger.statements import FIRST_RELEASED, migrations, oldest_usable, statements, warn_of_migration
 from wsaios.ledger.transfer import unfinished
 
 APPLICATION_ID: Final = 0x57534149
@@ -82,7 +82,7 @@ def _is_upgrade_pending(ledger: str, path: Path, lock: Path) -> bool:
         return holder is None or holder.since_us > since_us
 
 
-def require(connection: apsw.Connection, ledger: str) -> None:
+def require(connection: apsw.Connection, ledger: str, *, any_schema: bool = False) -> None:
     """Check that a process that does not own the ledger can use its schema.
 
     Raises:
@@ -91,7 +91,7 @@ def require(connection: apsw.Connection, ledger: str) -> None:
     """
     known = len(migrations("sqlite"))
     stored_version = version_of(connection, ledger)
-    if stored_version < oldest_usable("sqlite", known):
+    if stored_version < (FIRST_RELEASED["sqlite"] if any_schema else oldest_usable("sqlite", known)):
         raise LedgerUnavailable.older(ledger, stored_version, known)
 
 
