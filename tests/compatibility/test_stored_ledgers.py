@@ -1,5 +1,6 @@
 """Ledgers written by earlier releases open, read back and finish their work. workload.py shows what they hold."""
 
+import asyncio
 import json
 import sys
 from datetime import UTC, datetime
@@ -11,6 +12,7 @@ from tests.forking import forked
 from wsaios import AsyncClient, Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
 from wsaios.kernel.storage.record import Record
 from wsaios.scheduler.api.records import Records
+from wsaios.transport.offline import migrate_if_older
 
 FAR_FUTURE = datetime(2080, 1, 1, tzinfo=UTC)
 WAIT_S = 60
@@ -58,6 +60,8 @@ def assert_consistent(url):
 
 
 def test_a_client_reads_tasks_and_batches_without_a_scheduler(url, ids):
+    assert_consistent(url)  # the check accepts every schema
+    asyncio.run(migrate_if_older(url))
     states = {
         "succeeded": "succeeded",
         "failed": "failed",
@@ -156,11 +160,12 @@ async def test_limits_policy_goals_state_and_relations_read_back(scheduler):
         assert scheduler.relations.query("blog")["links"] == [link]
 
 
-@pytest.mark.parametrize("release", ["53d0bd8"], indirect=True)  # later ledgers already have the table
-async def test_records_are_empty_before_the_first_write_migrates_the_ledger(url):
+@pytest.mark.parametrize("release", ["53d0bd8"], indirect=True)
+async def test_a_client_cannot_read_an_older_schema_until_its_first_write_has_migrated_it(url):
     async with AsyncClient(url) as client:
         records = Records(client._send, "c")  # noqa: SLF001
-        assert (await records.get("a"), await records.scan()) == (None, [])
+        with pytest.raises(errors.LedgerUnavailable, match="start a scheduler on it once"):
+            await records.get("a")
         await records.write(put=[Record(key, key.encode()) for key in ("a", "b/1", "b/2", "b/3", "c")])
         await records.write(delete=["b/2"])
         assert await records.get_many(["a", "b/2"]) == {"a": b"a"}
@@ -168,3 +173,20 @@ async def test_records_are_empty_before_the_first_write_migrates_the_ledger(url)
         assert [each.key for each in await records.scan(after="b/3", descending=True)] == ["b/1", "a"]
         with pytest.raises(errors.InvalidInput, match="1000 bytes"):
             await records.put("x" * 1000, b"")
+
+
+@pytest.mark.parametrize("release", ["53d0bd8"], indirect=True)
+def test_the_workflow_command_finds_the_run_in_a_ledger_with_an_older_schema(url, ids):
+    command = [sys.executable, "-m", "wsaios", "workflow", "run", ids["run"], "--detach", "--ledger", url]
+    done = forked.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
+    assert (done.returncode, ids["run"] in done.stdout) == (0, True), done.stderr
+
+
+@pytest.mark.parametrize("release, database", [("53d0bd8", "sqlite")], indirect=True)
+def test_a_ledger_with_an_older_schema_can_be_copied(url, ids, tmp_path):
+    copy = f"sqlite:///{tmp_path}/copy.db"
+    command = [sys.executable, "-m", "wsaios", "ledger", "copy", url, copy]
+    done = forked.run(command, capture_output=True, text=True, timeout=WAIT_S, check=False)
+    assert done.returncode == 0, done.stderr
+    with Client(copy) as client:
+        assert client.result(ids["succeeded"]) == 42

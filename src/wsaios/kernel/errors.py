@@ -452,6 +452,11 @@ class LedgerUnavailable(OperatorError):
         self.still = still
         self.schema = schema
 
+    @property
+    def is_missing(self) -> bool:
+        """Whether there is no ledger, and so no stored work. One that only has an older schema has some."""
+        return self.unmade and not self.schema
+
     @classmethod
     def missing(cls, ledger: str) -> Self:
         """Return the error for a ledger that does not exist."""

@@ -5,12 +5,13 @@ import importlib.readers  # noqa: F401  # opening a ledger needs it, and a fork 
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
-from wsaios.kernel.errors import LedgerUnavailable, NoOwner, NotRunning, WsaiosError
+from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner, NotRunning, WsaiosError
 from wsaios.ledger.location import locate
 from wsaios.ledger.sqlite.forks import inherited
 from wsaios.registry.provider_batches import connect_provider_batches
@@ -19,6 +20,7 @@ from wsaios.scheduler.requests import (
     A,
     ActOn,
     Changes,
+    ListBatches,
     Request,
     Responder,
 )
@@ -189,3 +191,17 @@ def _settle(future: "asyncio.Future[Any]", answer: object) -> None:
         future.set_exception(answer)
     else:
         future.set_result(answer)
+
+
+async def migrate_if_older(url: str) -> None:
+    """Migrate a ledger whose schema is too old for a client to read, unless a scheduler runs on it."""
+    location = locate(url)
+    access = OfflineAccess(url, location.name, lambda: url)
+    try:
+        await access.ask(ListBatches(1))
+    except LedgerUnavailable as error:
+        if error.schema:
+            with suppress(LedgerOwned):
+                await access.run_as_leader(lambda leader: leader.ask(ListBatches(1)))
+    finally:
+        await access.close()

@@ -23,7 +23,7 @@ async def answers_to_delete(plan: BatchPlan, url: str) -> dict[str, int] | None:
         async with AsyncClient(url) as client:
             return await _count_answers(plan, client)
     except WsaiosError as error:
-        return {} if isinstance(error, LedgerUnavailable) and error.unmade else None
+        return {} if isinstance(error, LedgerUnavailable) and error.is_missing else None
 
 
 async def _count_answers(plan: BatchPlan, client: AsyncClient) -> dict[str, int]:

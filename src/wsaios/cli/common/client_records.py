@@ -20,7 +20,7 @@ class ClientRecords:
         try:
             return await self._client.asked(GetRecords(WRITTEN_FILES, keys))
         except LedgerUnavailable as error:
-            if error.unmade:
+            if error.is_missing:
                 return []
             raise
 

@@ -32,7 +32,7 @@ async def name_scheduler(host: WorkflowHost, command: WorkflowCommand) -> None:
     if holder is None or is_batch_command(holder):
         return
     edited: list[str] = []
-    # The scheduler may be of an earlier release, or the caller may not read the definitions.
+    # The caller may not read the definitions.
     with suppress(WsaiosError, TimeoutError):
         if not (plans := await asyncio.to_thread(command.plans)):
             return

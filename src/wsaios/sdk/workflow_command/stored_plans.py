@@ -61,5 +61,5 @@ def _unless_missing() -> Iterator[None]:
     try:
         yield
     except LedgerUnavailable as error:
-        if not error.unmade:
+        if not error.is_missing:
             raise

@@ -1,6 +1,7 @@
 """A fix of our PDF reader reaches the files that were misread, and a library's upgrade buys nothing again."""
 
 import json
+import re
 import secrets
 from pathlib import Path
 
@@ -194,6 +195,27 @@ def test_an_interrupted_workflow_continues_with_its_texts(command, provider, mon
     assert "keeps its earlier texts for 3 documents" in command(*FLOW, "--max-cost", "1")
     assert provider.prompts == OLD
     assert Path("calls.log").read_text() == "started\n"
+
+
+@pytest.mark.parametrize("by_id", [True, False])
+def test_a_workflow_without_the_digests_of_its_files_is_not_started_over(command, provider, monkeypatch, by_id):
+    with monkeypatch.context() as patch:
+        patch.setattr(stored_texts, "key_in_work", lambda *_: "unused")
+        patch.setattr(stored_texts, "key_of_input", lambda *_: "unused")
+        interrupt_workflow(command)
+    swap_pdf_reader(monkeypatch, "new")
+    refusal = command(*FLOW, "--max-cost", "1", status=2)
+    (run_id,) = re.findall(r"`wsaios workflow run (run_\w+)`", refusal)
+    assert Path("calls.log").read_text() == "started\n"
+    command(*(("workflow", "run", run_id) if by_id else (*FLOW, "--reread")), "--max-cost", "1")
+    assert provider.prompts == (OLD if by_id else ["new a", "new b", "new c", "old a"])
+
+
+def test_an_interrupted_workflow_is_corrected_by_edited_files(command, provider):
+    interrupt_workflow(command)
+    write_pdfs(a="x", b="y", c="z")
+    command(*FLOW)
+    assert provider.prompts == ["old a", "old x", "old y", "old z"]
 
 
 def test_an_interrupted_workflow_continues_without_a_file_that_it_could_not_read(command, provider, monkeypatch):

@@ -106,6 +106,11 @@ def key_in_work(work: str, table: DocumentTable, number: int) -> str:
     return f"{work}/{table.texts.key(number - 1)}"
 
 
+def key_of_input(run: str, input_name: str) -> str:
+    """Return the key of the empty text which shows that a run has stored the digests of all files of an input."""
+    return f"{run}/input/{input_name}"
+
+
 async def store_texts(
     table: DocumentTable,
     numbers: Sequence[int],
@@ -136,7 +141,8 @@ async def store_run_texts(
 
     Texts that were found move to this run too, so that the next command reads one run's input and not those of many.
     """
-    texts = _in_input(table, encode(run, "run"))
+    name = encode(run, "run")
+    texts = chain(_in_input(table, name), [_stored(key_of_input(name, input_name), Document(), 0, "")])
     await _send(texts, lambda page: ask(StoreRunTexts(run, input_name, page)))
 
 
@@ -150,7 +156,7 @@ async def store_page_texts(
 
 async def _send(texts: Iterator[StoredText], send_page: Callable[[list[StoredText]], Awaitable[None]]) -> None:
     pages = _pages(texts)
-    with suppress(WsaiosError):  # such as from a scheduler of an earlier release
+    with suppress(WsaiosError):  # a text that is not stored is only parsed again
         while page := await asyncio.to_thread(next, pages, None):
             await send_page(page)
 
