@@ -13,7 +13,7 @@ def missing(path, current):
 
 
 def append(path, current):
-    """Add the facts that the file does not have yet. No line is ever removed."""
+    """Add the facts that the file does not have yet. This removes no line."""
     new = sorted(current - set(recorded(path)), key=lambda line: re.split(r"[.( ]", line))
     with path.open("a", encoding="utf-8") as file:
         file.writelines(f"{line}\n" for line in new)

@@ -1,4 +1,4 @@
-"""A standby of this release takes over from a leader of an earlier one, which then refuses the ledger.
+"""A standby of this release takes over from a leader of the previous one, which then refuses the ledger.
 
 It needs Git.
 """
@@ -12,20 +12,19 @@ from collections import Counter
 import pytest
 
 from tests.acceptance.model_service import model_service
-from tests.compatibility.releases import environment_of
+from tests.compatibility.releases import PREVIOUS, environment_of
 from tests.polling import eventually
 from tests.servers.wsaios_serve import Served
 from wsaios import Scheduler
 
 pytestmark = pytest.mark.slow
-RELEASES = ["0.3.0", "0.4.0", "0.5.0", "0.6.0"]
 ROWS = [{"prompt": f"row {number}"} for number in range(12)]
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def previous(request, tmp_path_factory):
-    """The variables with which a process runs an earlier release."""
-    return environment_of(request.param, tmp_path_factory.mktemp("previous"))
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory):
+    """The variables with which a process runs the previous release."""
+    return environment_of(PREVIOUS, tmp_path_factory.mktemp("previous"))
 
 
 @pytest.fixture(params=["sqlite", "postgres"])

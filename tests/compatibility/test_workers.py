@@ -12,12 +12,9 @@ import pytest
 from tests.acceptance.model_service import model_service
 from tests.compatibility.releases import COMMITS, PREVIOUS, environment_of
 from tests.integration.engines.cluster.helpers import Cluster, joined
-from tests.polling import eventually
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import ROOT, Served
-from wsaios import Client
-from wsaios.cli.config.workers import worker_lines
-from wsaios.kernel.batches.batch_definition import label_schema
+from wsaios import AsyncClient
 
 pytestmark = pytest.mark.slow
 HANDLERS = ("--handler", "model/chat", "--handler", "typed:twice", "--handler", "typed:embed")
@@ -31,10 +28,10 @@ def embed():
 EMBEDDING = [number / 8 for number in range(384)]
 
 
-@pytest.fixture(scope="module", params=[PREVIOUS, pytest.param("0.2.0", marks=pytest.mark.exhaustive)])
-def previous(request, tmp_path_factory):
-    """The variables with which a process runs an earlier release."""
-    return environment_of(request.param, tmp_path_factory.mktemp("previous"))
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory):
+    """The variables with which a process runs the previous release."""
+    return environment_of(PREVIOUS, tmp_path_factory.mktemp("previous"))
 
 
 @pytest.fixture
@@ -87,55 +84,11 @@ async def test_a_new_scheduler_gets_results_and_costs_from_a_previous_worker(clu
         assert await embedding.result() == EMBEDDING
 
 
-@pytest.mark.exhaustive
-@pytest.mark.parametrize("previous", ["0.2.0"], indirect=True)
-async def test_a_worker_without_the_responses_api_gets_no_such_request(cluster, service, previous):
-    cluster.worker(*HANDLERS, env=service.environment | previous)
-    async with cluster.scheduler() as scheduler:
-        (worker,) = await joined(scheduler)
-        assert worker.release == ""
-        waiting = await scheduler.submit("model/chat", {"url": "/v1/responses", "body": {"input": "tea"}})
-
-        async def is_explained():
-            return "has the Responses API; upgrade the workers" in (await scheduler.why(waiting)).detail
-
-        await eventually(is_explained)
-        with Client(cluster.ledger) as client:
-            assert "has release 0.2.0" in (await asyncio.to_thread(worker_lines, client, 1))[-1]
-        cluster.worker(*HANDLERS, env=service.environment)
-        await eventually(lambda: len(service.requests) > 0)
-
-
-@pytest.mark.parametrize("previous", ["0.6.0"], indirect=True)
-async def test_a_worker_that_would_return_vectors_gets_no_labels(cluster, service, previous):
+async def test_the_previous_scheduler_gives_labels_and_examples_to_a_new_worker(cluster, service, previous):
     cluster.configure(f'handlers = ["model/embed"]\n[models.embed]\nbase_url = "{service.url}"\n')
-    cluster.worker("--handler", "model/embed", env=service.environment | previous)
-    async with cluster.scheduler() as scheduler:
-        await joined(scheduler)
-        schema = label_schema({"tea": "", "coffee": ""})
-        task = await scheduler.submit("model/embed", {"text": "tea", "schema": schema})
-
-        async def is_explained():
-            assert not service.requests
-            return "upgrade the workers of release 0.6.0" in (await scheduler.why(task)).detail
-
-        await eventually(is_explained)
-        cluster.worker("--handler", "model/embed", env=service.environment)
-        assert await task.result() == "tea"
-
-
-@pytest.mark.parametrize("previous", ["0.7.0"], indirect=True)
-async def test_a_worker_that_would_ignore_examples_gets_none(cluster, service, previous):
-    cluster.configure(f'handlers = ["model/embed"]\n[models.embed]\nbase_url = "{service.url}"\n')
-    cluster.worker("--handler", "model/embed", env=service.environment | previous)
-    async with cluster.scheduler() as scheduler:
-        await joined(scheduler)
-        examples = [("tea", "coffee"), ("coffee", "tea")]
-        (task,) = await scheduler.submit_many("model/embed", [{"text": "tea"}], examples=examples)
-
-        async def is_explained():
-            return "upgrade the workers of release 0.7.0" in (await scheduler.why(task)).detail
-
-        await eventually(is_explained)
-        cluster.worker("--handler", "model/embed", env=service.environment)
-        assert await task.result() == "coffee"
+    cluster.worker("--handler", "model/embed", env=service.environment)
+    with Served(cluster.folder, "--ledger", cluster.ledger, env=previous):
+        async with AsyncClient(cluster.ledger) as client:
+            examples = [("tea", "coffee"), ("coffee", "tea")]
+            (task,) = await client.submit_many("model/embed", [{"text": "tea"}], examples=examples)
+            assert await task.result(timeout_s=50) == "coffee"

@@ -37,7 +37,7 @@ _PICTURE: Final = "picture"
 PAGE_REQUEST: Final = BatchRequest(
     source="", out="", model=OCR_MODEL, prompt="Recognise this page.", attach=(_PICTURE,), keep_going=True
 )
-NOT_OFFERED: Final = "a service, or a scheduler of an earlier release, recognises no pages; use a ledger of your own"
+NOT_OFFERED: Final = "a service recognises no pages; use a ledger of your own"
 _PAGES_PER_BATCH: Final = 100
 """Their pictures are in memory together."""
 

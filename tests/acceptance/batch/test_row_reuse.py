@@ -10,7 +10,6 @@ import pytest
 import wsaios
 from tests.acceptance.batch.row_jobs import CONFIG, FUNCTIONS, prompt_of, row_job
 from tests.acceptance.model_service import chat
-from tests.compatibility.releases import environment_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
 
@@ -19,11 +18,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.critical]
 def job(folder):
     with row_job(folder) as running:
         yield running
-
-
-@pytest.fixture(scope="module")
-def old_release(tmp_path_factory):
-    return environment_of("0.14.0", tmp_path_factory.mktemp("release"))
 
 
 def rejecting_once(first_word):
@@ -247,33 +241,6 @@ def test_a_running_scheduler_reuses_and_asks_again(job):
         assert job.run("grade", "--max-attempts", "1", "--ask-again") == 2
         job.rows("a", "b")
         assert job.run("grade", "--overwrite") == 3
-
-
-def test_a_running_scheduler_of_the_last_release_runs_the_rows_and_refuses_to_ask_again(job, old_release):
-    job.override = rejecting_once("A")
-    job.rows("a", "b")
-    with job.scheduler("grade", **old_release):
-        assert job.run("grade", "--max-attempts", "1", status=1) == 6
-        assert "--ask-again" not in job.output
-        assert job.run("grade", "--max-attempts", "1", "--ask-again", status=2) == 0
-        assert "needs a scheduler of release 0.15.0" in job.output
-        assert job.run("grade", "--overwrite") == 6
-        assert "pays for them again" in job.output
-
-
-def test_a_batch_of_the_last_release_resumes_and_a_changed_run_warns_before_it_pays(job, old_release):
-    job.options = ("--max-attempts", "1")
-    job.override = rejecting_once("A")
-    job.rows("a", "b")
-    job.run("grade", status=1, **old_release)
-    assert job.run("grade", "--ask-again") == 2
-    job.rows("a", "b", "c")
-    job.run("grade", status=2)
-    assert "the 8 model calls of batch_" in job.output
-    assert job.run("grade", "--overwrite", "--quiet") == 9
-    assert "a new batch pays for them again" in job.output
-    assert job.run("grade", "--overwrite", "--limit", "3") == 0
-    assert "warning" not in job.output
 
 
 async def test_map_reuses_calls_and_asks_again(job, monkeypatch, capsys):

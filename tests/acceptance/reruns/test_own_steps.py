@@ -438,9 +438,9 @@ def test_a_command_takes_its_ledger_back_after_a_step_has_changed_the_working_di
 
 @pytest.mark.parametrize("earlier_leads", [True, False])
 @pytest.mark.regression
-def test_commands_without_python_steps_share_a_ledger_with_0_9_0(terminal, tmp_path, earlier_leads):
+def test_commands_without_python_steps_share_a_ledger_with_the_previous_release(terminal, tmp_path, earlier_leads):
     earlier = copy(terminal)
-    earlier.environment = terminal.environment | environment_of("0.9.0", tmp_path / "release")
+    earlier.environment = terminal.environment | environment_of(PREVIOUS, tmp_path / "release")
     first, second = (earlier, terminal) if earlier_leads else (terminal, earlier)
     start_waiting(first, "first", {"id": "approval"} | APPROVAL)
     steps = {"id": "ask", "model": "chat", "args": {"prompt": "hello"}}, {"id": "program", "command": ["true"]}
@@ -484,19 +484,6 @@ def test_the_leader_imports_a_joined_runs_function_for_a_batch_and_for_queued_wo
     queued = terminal.run(*define("queued", HOLD), "--detach").json["run"]["id"]
     with terminal.client() as client:
         assert client.run_result(queued) == {"hold": leader.process.pid}
-
-
-@pytest.mark.regression
-def test_python_steps_wait_for_a_command_of_0_9_0_which_could_not_take_a_migrated_ledger_back(terminal, tmp_path):
-    earlier = copy(terminal)
-    earlier.environment = terminal.environment | environment_of("0.9.0", tmp_path / "release")
-    first = start_waiting(earlier, "first", QUOTE | APPROVAL)
-    Path("price").write_text("25")
-    second = terminal.start(*define("second", QUOTE))
-    second.wait_for("because it differs in its release; to upgrade that command")
-    approve(terminal)
-    assert result_of(first)["quote"] == "20"
-    assert result_of(second)["quote"] == "25"
 
 
 @pytest.mark.regression

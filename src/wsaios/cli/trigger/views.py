@@ -79,7 +79,7 @@ def trigger_lines(views: Sequence[TriggerView]) -> Iterator[str]:
             view.fired,
             view.skipped,
             view.missed,
-            view.latest_for or view.last_for or "",
+            view.latest_for or "",
             view.next_at or "",
         )
         for view in views
@@ -101,7 +101,6 @@ def _state_of(view: TriggerView) -> str:
 def trigger_fields(view: TriggerView) -> Iterator[str]:
     """Format one trigger, one field per line."""
     start = view.spec.start
-    latest_for = view.latest_for or view.last_for
     yield from fields(
         [
             ("trigger", view.name),
@@ -113,9 +112,9 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
             ("options", _options_of(start) or None),
             ("declared", _utc(view.declared_at)),
             ("next", _utc(view.next_at)),
-            ("last for", _utc(latest_for)),
+            ("last for", _utc(view.latest_for)),
             ("last started", view.last_started),
-            ("started for", None if view.last_for == latest_for else _utc(view.last_for)),
+            ("started for", None if view.last_for == view.latest_for else _utc(view.last_for)),
             ("finished", None if view.last_started is None else not view.running),
             ("fired", view.fired),
             ("skipped", view.skipped),

@@ -26,7 +26,7 @@ class Installation:
     """Decides which ledgers a worker may serve.
 
     Any leader of the current ledger is accepted, wherever it runs. Another ledger is accepted only from the same
-    installation, as when one `batch run` follows another. Schedulers of release 0.2.0 identify no installation.
+    installation, as when one `batch run` follows another.
     """
 
     def __init__(self, config: RemoteLane, warn: Warn) -> None:

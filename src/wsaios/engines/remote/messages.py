@@ -53,8 +53,8 @@ class Registration(msgspec.Struct, frozen=True):
         app: The ``MODULE:SCHEDULER`` that its handlers come from, if any.
         triggers: The names of the triggers which that application declares.
         shares_limits: The limits of its handlers apply to all workers together, not to each.
-        embeds_labels: Its embedding models answer labels with the nearest one.
-        takes_examples: Its models learn from a batch's examples.
+        cleans_up, embeds_labels, takes_examples: Nothing here reads them, but a scheduler of release 0.15.0 withholds
+            work from a worker that does not set them.
     """
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
@@ -168,7 +168,7 @@ class Command(Envelope, array_like=True):
     body: list[Run | Control] | Leaving | None
     more: Sequence[list[Run | Control]] = ()
     installation: str = ""
-    answers: Answers | None = None
+    answers: Answers = msgspec.field(default_factory=Answers)
 
 
 class Notice(Envelope, array_like=True):

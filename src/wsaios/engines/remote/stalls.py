@@ -19,7 +19,7 @@ OVERRUN_S: Final = 10.0
 
 
 def stall_notice(worker: str, stalled_s: float) -> Notice:
-    """Return the message that says a worker is stalled. It belongs to no session, so older schedulers ignore it."""
+    """Return the message that says a worker is stalled. It belongs to no session."""
     heartbeat = Heartbeat(Registration(1, {}), Load(), "active", 0, 0, 0, hears=False, stalled_s=stalled_s)
     return Notice(worker, "", (0, 0), 0, 0, heartbeat)
 

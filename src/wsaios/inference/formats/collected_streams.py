@@ -8,7 +8,7 @@ import zlib
 from typing import Any, Final
 
 _OPTION: Final = "wsaios_collect"
-"""It is one of the ``stream_options``, which the leaders and workers of earlier releases drop from such a request."""
+"""It is one of the ``stream_options`` of the request."""
 _CHUNKS: Final = "wsaios_chunks"
 
 
@@ -36,6 +36,6 @@ def is_packed(result: dict[str, Any]) -> bool:
     return _CHUNKS in result
 
 
-def unpacked(result: dict[str, Any]) -> list[bytes] | None:
-    """Return the chunks in a result; None for a whole response, which an earlier release gives."""
-    return zlib.decompress(base64.b64decode(result[_CHUNKS])).splitlines() if _CHUNKS in result else None
+def unpacked(result: dict[str, Any]) -> list[bytes]:
+    """Return the chunks in a result."""
+    return zlib.decompress(base64.b64decode(result[_CHUNKS])).splitlines()

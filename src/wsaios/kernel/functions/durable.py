@@ -147,7 +147,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
         suspend_after_s: How long the call may wait in memory without being parked; None if it is never suspended.
         park_s: How long it may stay parked while it waits for a child.
         begun: The steps that an earlier start reached, and that have no outcome to return.
-        result_bytes: The limit on the result of a step. Like the two fields before it, release 0.3.0 does not send it.
+        result_bytes: The limit on the result of a step.
         takes_clean_up: If the call reports its clean-up as ``left``, the scheduler submits a task for it.
         stops_early: As in `CleanUp`.
         open_approvals: The steps in `begun` that wait for an event, and show something.

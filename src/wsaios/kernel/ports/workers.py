@@ -32,7 +32,7 @@ class WorkerView(msgspec.Struct, frozen=True):
         cpu: The use of the machine's processors, from 0 to 1, like `memory` and `gpu`.
         gpu: None if the machine has none.
         dropped: The malformed or wrongly signed messages that the worker has dropped.
-        release: Its version of WSAIOS; empty for 0.2.0.
+        release: Its version of WSAIOS.
         config_version: The applied configuration that its models follow; 0 if they follow its own file.
         config_error: Why it has rejected the configuration in force, if it has.
         recent_attempts: How many attempts have succeeded or failed on it under this scheduler, up to the last 100.

@@ -125,7 +125,7 @@ class _InputKeys(TypedDict, total=False):
     id: str | None
     """The column with the rows' ids."""
     id_column: str
-    """The same in a view, and in an upload from release 0.2.0."""
+    """The same in a view."""
     limit: int | None
     blank_rows: str
     """`BlankRows.encoded`, for the rows that were skipped. A sample does not have it, since it lists its own rows."""

@@ -154,8 +154,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     `chat_model` is ``BACKEND:NAME`` of the model whose request rules apply; it is empty unless a chat server answers.
     `max_labels` is the most labels that a decision model takes, and 0 for any other model.
     `earlier_layers` is the number of layers whose means an embedding model can add to a vector, for a classifier.
-    `connections` has digests of the URLs of its servers, and of the extra headers that it sends to them. It is
-    None if the spec comes from release 0.13.0 or earlier.
+    `connections` has digests of the URLs of its servers, and of the extra headers that it sends to them.
     """
 
     embeds: bool

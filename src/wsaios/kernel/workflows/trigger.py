@@ -288,8 +288,7 @@ class TriggerView(msgspec.Struct, frozen=True):
         backfill_waiting: How many of the queued firings are past times of a backfill.
         problems: A message for each reason why it needs attention: ``broken``, ``stuck``, ``dropped`` or ``failed``.
         history: Its last 14 scheduled times, oldest first, if you asked for them. Each has `at`, `outcome` and `work`.
-        latest_for: The latest time that it has fired for. Unlike `last_for`, it does not go back after a backfill. It
-            is None if the scheduler runs release 0.13.0 or an earlier one.
+        latest_for: The latest time that it has fired for. Unlike `last_for`, it does not go back after a backfill.
     """
 
     name: str

@@ -23,9 +23,7 @@ async def retry_with_warnings(send: Send, retry: requests.PreviewRetry) -> tuple
     try:
         warnings = (await send(retry)).warnings
     except WsaiosError as error:
-        # An earlier release has no preview, and would ignore `keep_steps`. A plain retry reports its own errors.
-        if retry.keep_steps:
-            raise
+        # The retry reports its own errors.
         warnings = [f"could not find out whether durable functions start over and repeat their stored steps: {error}"]
     scope = Scope("run", retry.run, retry.from_step)
     return await send(requests.ActOn("replay", scope, "", retry.latest, retry.keep_steps)), warnings

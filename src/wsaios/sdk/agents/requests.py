@@ -81,9 +81,6 @@ def check_connection(sent: httpx.Request, request: ModelRequest, spec: ModelSpec
     declaration = f"the declaration of the model {request.model!r}"
     provider = PROVIDERS[request.route.provider]
 
-    def refusal(field: str, reason: str) -> InvalidInput:
-        return InvalidInput(field, reason)
-
     declared = spec.connections or ()
     path = sent.url.path.removesuffix(request.route.url.removeprefix("/v1"))
     server = f"{sent.url.scheme}://{sent.url.netloc.decode()}{path}"
@@ -91,12 +88,12 @@ def check_connection(sent: httpx.Request, request: ModelRequest, spec: ModelSpec
     defaults = (f"https://{provider.host}", os.environ.get(provider.url_variable, ""))
     if url_digest(server) not in {*declared, *map(url_digest, defaults)}:
         reason = f"the client's {server:.200} is not in {declaration}; declare a model with that base_url"
-        raise refusal("base_url", reason)
+        raise InvalidInput("base_url", reason)
     for name, value in parse_qsl(sent.url.query.decode(), keep_blank_values=True):
         # Anthropic's client adds `beta` for its beta methods, whose features are in a header.
         if (name, value) != ("beta", "true") and version_digest(name, value) not in declared:
             reason = f"{name:.200} cannot be passed on; move it from the client to the base_url in {declaration}"
-            raise refusal("extra_query", reason)
+            raise InvalidInput("extra_query", reason)
     for header, value in sent.headers.items():
         if header in _OWN_HEADERS or header.startswith(_OWN_HEADER_PREFIXES):
             continue
@@ -105,7 +102,7 @@ def check_connection(sent: httpx.Request, request: ModelRequest, spec: ModelSpec
         variables = (variable for variable, content in os.environ.items() if content.strip() == value)
         if not any(header_digest(header, variable) in declared for variable in variables):
             reason = f"the header {header!r:.80} cannot be passed on; move it to headers_env in {declaration}"
-            raise refusal("headers", reason)
+            raise InvalidInput("headers", reason)
 
 
 @cache

@@ -54,7 +54,7 @@ class Findings:
         first_blank: the place of the first row whose prompt is blank, if there is one.
         guessed_encoding: the encoding and a sample of the text in it, if the encoding was guessed.
         failed_rows: the numbers of the rows that fail without being sent.
-        local_dates: whether a wanted column has dates that release 0.6.0 read as numbers.
+        local_dates: whether a wanted column has dates in an East Asian format.
         changed_numbers: by wanted column, what a workbook shows there that the values lack, such as percentages.
         widened_columns: the wanted columns that pandas may have turned from integers into floats, for their gaps.
         sheet, sheets: the sheet of a workbook that was read, and the names of all.

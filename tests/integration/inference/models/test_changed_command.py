@@ -141,25 +141,14 @@ async def test_overwrite_runs_an_edited_function_again_and_only_once():
     assert results() == ["new"] * 3
 
 
-@pytest.mark.parametrize(
-    "recorded, options",
-    [
-        (True, {}),
-        (False, {"id_column": "id"}),
-        (False, {"out": "out.csv", "keep_columns": True}),
-    ],
-)
-async def test_the_file_of_an_earlier_release_is_recognised_unless_it_was_edited(recorded, options):
-    await run(limit=2, **options)
+@pytest.mark.parametrize("recorded", [True, False])
+async def test_a_file_without_a_record_of_its_writer_is_replaced_only_with_overwrite(recorded):
+    await run(limit=2)
     await as_an_earlier_release(recorded)
-    out = Path(options.get("out", OUT))
-    written = out.read_bytes()
-    out.write_bytes(written.replace(b"TEA", b"tea"))
     with pytest.raises(InvalidInput, match="may have been edited"):
-        await run("{word}?", out=str(out))
-    out.write_bytes(written)
-    await run("{word}?", out=str(out))
-    assert b"RUM?" in out.read_bytes()
+        await run("{word}?")
+    await run("{word}?", overwrite=True)
+    assert b"RUM?" in OUT.read_bytes()
 
 
 @pytest.mark.parametrize("quiet", [False, True])

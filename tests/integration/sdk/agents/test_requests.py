@@ -5,7 +5,6 @@ import contextvars
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 
-import msgspec
 import openai
 import pytest
 
@@ -17,8 +16,6 @@ from wsaios import Context
 from wsaios.clients import durable
 from wsaios.config.sections.models import EndpointConfig
 from wsaios.inference.endpoints.connections import connection_digests
-from wsaios.kernel.tasks.task import ModelSpec
-from wsaios.sdk.agents import transport
 
 TOKEN = "token-of-the-mcp-server"  # noqa: S105  # it must not be stored
 MCP = {"type": "mcp", "server_label": "shop", "server_url": "https://shop.invalid/mcp"}
@@ -246,18 +243,6 @@ def test_what_submitters_learn_of_a_url_does_not_depend_on_its_secrets():
         for secret in ("hunter2", "hunter3")
     )
     assert first == second
-
-
-async def test_a_leader_that_is_too_old_to_describe_its_servers_is_named(scheduler, service, monkeypatch):
-    monkeypatch.delenv("OPENAI_BASE_URL")
-    scheduler.add_model("own", base_url=service.url)
-
-    async def as_from_an_old_leader(*_):
-        return msgspec.json.decode(b'{"embeds": false}', type=ModelSpec)
-
-    monkeypatch.setattr(transport, "_declared_model", as_from_an_old_leader)
-    handler = in_block(lambda: ask("Peru", model="own", client=async_client(base_url=service.url)))
-    assert "upgrade the leader" in (await failure_of(await start(scheduler, handler))).message
 
 
 async def test_another_key_and_a_timeout_are_each_warned_of_once(scheduler, warnings):

@@ -40,12 +40,6 @@ def test_rows_avoid_a_worker_that_would_ignore_a_field_of_another_version():
     assert chosen(workers, {"a": 1}, {"a": 1, "b": 2}) == ["new"]
 
 
-def test_only_a_request_to_the_responses_api_avoids_a_worker_that_lacks_it():
-    workers = [worker("old", "model/m", release=""), worker("new", "model/m")]
-    assert chosen(workers, {"url": "/v1/responses", "body": {}}, handler="model/m") == ["new"]
-    assert chosen(workers, {"prompt": "/v1/responses"}, handler="model/m") == ["old", "new"]
-
-
 def test_the_worker_that_started_last_describes_a_handler_whatever_the_order_of_joining():
     workers = [worker("new", required=("b",), started_s=2), worker("old", required=("a",), started_s=1)]
     for order in (workers, workers[::-1]):

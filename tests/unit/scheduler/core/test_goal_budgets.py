@@ -13,7 +13,6 @@ from wsaios.scheduler.core.goals.plans import GoalPlan
 
 @pytest.fixture
 def plan():
-    """A second cycle as release 0.4.0 stored it, with usage that the goal hasn't been charged yet."""
     return GoalPlan("goal", "a", 0, ["ask"], 0, cycle=Cycle(number=2, tokens=10, cost=1.0))
 
 

@@ -146,14 +146,6 @@ def test_a_call_that_waits_for_a_subtask_reserves_none_of_the_quota():
     assert [work.handler for work in job.works] == [MODEL]
 
 
-@pytest.mark.parametrize("price, rows", [(None, 10), (Price(2000).price_list(), 5)])
-def test_the_cost_from_an_older_worker_counts_only_if_the_scheduler_has_no_price(price, rows):
-    job = Paying(100, max_cost=1)
-    job.step(HandlerRegistered(HandlerSpec(MODEL, "default", price=price)))
-    job.pay()
-    assert (job.stop.reason, job.ended) == ("cap", {"succeeded": rows})
-
-
 def online(job, calls, **body):
     payload = json.dumps({"url": "/v1/chat/completions", "body": body}).encode()
     job.submit(*(NewTask(MODEL, payload, transient=True) for _ in range(calls)))
