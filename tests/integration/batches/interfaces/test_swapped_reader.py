@@ -209,6 +209,7 @@ def test_a_workflow_without_the_digests_of_its_files_is_not_started_over(command
     assert Path("calls.log").read_text() == "started\n"
     command(*(("workflow", "run", run_id) if by_id else (*FLOW, "--reread")), "--max-cost", "1")
     assert provider.prompts == (OLD if by_id else ["new a", "new b", "new c", "old a"])
+    command(*FLOW)  # a run that has ended or been replaced is in nobody's way
 
 
 def test_an_interrupted_workflow_is_corrected_by_edited_files(command, provider):
