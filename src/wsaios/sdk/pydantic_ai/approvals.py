@@ -9,6 +9,7 @@ from pydantic_ai.tools import AgentDepsT
 
 from wsaios.sdk.agents.approvals import wait_for_denial
 from wsaios.sdk.pydantic_ai.scope import current_scope, digest
+from wsaios.sdk.pydantic_ai.steps import UNUSED
 
 
 @dataclass
@@ -38,5 +39,8 @@ class Approvals(AbstractCapability[AgentDepsT]):
         scope = current_scope("Approvals")
         text = call.args_as_json_str()
         event = f"approve-{digest(scope.prefix, turn, call.tool_call_id, call.tool_name, text)}"
+        # Only `Durability` sets this variable.
+        if UNUSED.get(None) is None:
+            await scope.require_durability("an agent without Durability() asks for an approval", event)
         denial = await wait_for_denial(scope.context, event, call.tool_name, call.args_as_dict(), self.timeout_s)
         return True if denial is None else ToolDenied(denial)

@@ -56,6 +56,10 @@ class ScheduledModel(OpenAIChatModel):
         for setting in _CONNECTION_SETTINGS:
             if setting in {**(self.settings or {}), **(model_settings or {})}:
                 raise UserError(f"ScheduledModel has no setting {setting!r}; configure the WSAIOS model instead")
+        if model_request_parameters.function_tools:
+            scope = current_scope("ScheduledModel")
+            problem = f"an agent without Durability() offers tools to the model {self.model_name!r}"
+            await scope.require_durability(problem, scope.prefix + self.model_name)
         return await super().request(messages, model_settings, model_request_parameters)
 
     @asynccontextmanager

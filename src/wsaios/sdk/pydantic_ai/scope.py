@@ -13,8 +13,14 @@ from pydantic_ai.exceptions import UserError
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.context_internals import journal_of
 from wsaios.engines.invoke.durable.journal import Journal
+from wsaios.engines.invoke.durable.names import ENCLOSING
 from wsaios.kernel.errors import InvalidInput
 from wsaios.sdk.agents.running_steps import INSIDE
+
+_ADVICE: Final = (
+    "add Durability() to the agent's capabilities. Without it, an agent's tools run again each time the function "
+    "starts again"
+)
 
 
 @dataclass
@@ -35,11 +41,21 @@ class Scope:
         """The steps of the handler."""
         return journal_of(self.context)
 
+    async def require_durability(self, problem: str, step: str) -> None:
+        """Raise a final `UserError` for an agent that lacks `Durability`, because a restart would repeat its tools.
+
+        Code inside a step passes: `Durability` makes its requests there. So does a run that an earlier release has
+        begun, and whose `step` is stored.
+        """
+        if ENCLOSING.get() is None and step not in await self.journal.load_earlier():
+            error = UserError(f"{problem}; {_ADVICE}")
+            self.journal.mark_final(error)
+            raise error
+
     def warn(self, problem: str) -> None:
         """Warn about an agent that lacks `Durability`."""
         self.checked = True
-        advice = "Without it, an agent's tools run again each time the function starts again"
-        warnings.warn(f"{problem}; add Durability() to the agent's capabilities. {advice}", stacklevel=4)
+        warnings.warn(f"{problem}; {_ADVICE}", stacklevel=4)
 
 
 SCOPE: Final[ContextVar[Scope | None]] = ContextVar("wsaios_agent_scope", default=None)

@@ -17,6 +17,7 @@ from pydantic_core import to_jsonable_python
 
 from tests.acceptance.model_service import chat, error, model_service, tool_calls
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
+from tests.integration.engines.durable.helpers import twice
 from tests.polling import eventually
 from tests.servers.streaming_service import streaming_service
 from wsaios import Context, Scheduler, restart_after_each_step
@@ -349,6 +350,35 @@ async def test_a_retry_after_unusable_answers_asks_again_and_keeps_the_tool_call
 async def test_an_agent_without_durability_gets_a_warning(scheduler, model):
     with pytest.warns(UserWarning, match=r"add Durability\(\)"):
         await (await start(scheduler, Agent(model()))).result(LIMIT_S)
+
+
+@pytest.mark.parametrize("needs_approval", [False, True])
+@pytest.mark.regression
+async def test_an_agent_without_durability_fails_before_a_tool_can_run_twice(scheduler, service, needs_approval):
+    ran = []
+    agent = Agent(TestModel(), capabilities=[Approvals()]) if needs_approval else Agent(ScheduledModel("chat"))
+    agent.tool_plain(name="work", requires_approval=needs_approval)(lambda: ran.append(1))
+    task = await start(scheduler, agent, "Please work now")
+
+    with pytest.raises(TaskFailed, match=r"add Durability\(\)"):
+        await task.result(LIMIT_S)
+    assert (ran, service.requests, (await task.status()).attempt) == ([], [], 1)
+
+
+async def test_a_run_without_durability_that_has_begun_goes_on(scheduler):
+    def today() -> date:
+        return date(2027, 1, 5)
+
+    agents = [Agent(ScheduledModel("chat"), tools=[today]), Agent(ScheduledModel("chat"))]
+
+    async def function(context):
+        with durable(context):
+            return (await agents.pop().run("Peru")).output
+
+    seen = twice(scheduler, function)
+    with pytest.warns(UserWarning, match=r"add Durability\(\)"):
+        await (await scheduler.submit("twice")).result(LIMIT_S)
+    assert seen == ["Lima", "Lima"]
 
 
 async def test_an_agent_can_show_its_answer_as_live_text(scheduler):

@@ -42,7 +42,7 @@ class RepeatedSteps:
     def _fail(self, name: str) -> Exception:
         reason = (
             f"the step {name!r} shares its name with others, and had other arguments before the function started "
-            "again, so its stored outcome may be another item's. Name each step after its item, or get the items and "
+            "again, so the items of its loop may have moved. Name each step after its item, or get the items and "
             "other changing values in a step. Then replay the task. If the arguments still differ, pass "
             f"`--from` with {name!r}, which runs that step and the later ones again"
         )
