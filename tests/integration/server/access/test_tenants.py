@@ -226,3 +226,43 @@ async def test_a_stream_cannot_span_another_tenants_batch(service):
     length = IdRange(first, 1 << 40).place_of(last) + 1
     with pytest.raises((errors.UnknownTask, errors.InvalidInput)):
         await service.a.ask(requests.FollowOpen([(first, length)]))
+
+
+async def _waiting_run(user, workflow, **options):
+    run = await user.run(workflow, **options)
+    await eventually(lambda: user.run_steps(run), lambda steps: steps[0].state == "waiting")
+    return run
+
+
+@pytest.mark.parametrize("verb", ["emit", "signal"])
+@pytest.mark.parametrize("sender", ["scheduler", "root"])
+async def test_the_owners_event_reaches_a_tenants_workflow_only_if_it_names_that_tenant(service, sender, verb):
+    root = service.root
+    waiting = flow(wait_for={"event": "paid"})
+    await service.a.publish(waiting)
+    await root.publish(waiting | {"name": "shared"})
+    await root.publish(waiting | {"name": "ops:shared"})
+    local = await service.scheduler.run_workflow(waiting | {"name": "b:local"}, tenant="b")
+    await eventually(local.steps, lambda steps: steps[0].state == "waiting")
+    runs = {
+        "published by a": await _waiting_run(service.a, "flow"),
+        "sent by a": await _waiting_run(service.a, waiting | {"name": "inline"}),
+        "published by a, run for the owner": await _waiting_run(root, "a:flow"),
+        "sent by b": await _waiting_run(service.b, waiting),
+        "sent by the default tenant": await _waiting_run(service.user("default"), waiting),
+        "the owner's, run for a": await _waiting_run(root, "shared", tenant="a"),
+        "the owner's, with a colon": await _waiting_run(root, "ops:shared"),
+        "the owner's, sent with a colon": await _waiting_run(root, waiting | {"name": "ops:inline"}),
+        "the owner's, local": local.id,
+    }
+
+    async def still_waiting():
+        return [name for name, run in runs.items() if (await root.run_steps(run))[0].state == "waiting"]
+
+    send = getattr(getattr(service, sender), verb)
+    await send("paid", {"payer": "Globex"})
+    assert await still_waiting() == list(runs)[:4]
+    await send("paid", {"payer": "Ann"}, tenant="a")
+    assert await still_waiting() == list(runs)[2:4]
+    with pytest.raises(errors.Forbidden):
+        await getattr(service.a, verb)("paid", tenant="b")

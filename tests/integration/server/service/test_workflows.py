@@ -10,6 +10,7 @@ from tests.integration.server.service.helpers import (
     waiting_workflow,
     workflow,
 )
+from tests.polling import until
 
 YAML = {"Content-Type": "application/yaml"}
 
@@ -155,3 +156,15 @@ def test_a_tenant_lists_its_own_and_the_shared_workflows(served, http):
     assert listed(mine) == [ok(mine.get(f"/workflows/{name}")) for name in (both, own, shared)]
     assert [each["name"] for each in listed(other)] == [both, shared]
     assert {each["name"] for each in listed(http)} == {both, shared, f"{tenant}:{both}", f"{tenant}:{own}"}
+
+
+@pytest.mark.parametrize("route, field", [("/events", "name"), ("/signals", "event")])
+def test_a_global_admin_names_the_tenant_of_an_event(served, route, field):
+    tenant = unique()
+    http = served.client(served.new_key(tenant, "submitter"))
+    definition = {"name": "ship", "steps": [{"id": "paid", "wait_for": {"event": tenant}}]}
+    run = ok(http.post("/runs", json={"definition": definition}), 201)["id"]
+    until(lambda: ok(http.get("/waiting-steps"))["items"])
+    served.http.post(route, json={field: tenant, "data": "the owner's"}).raise_for_status()
+    served.http.post(route, json={field: tenant, "data": "the tenant's", "tenant": tenant}).raise_for_status()
+    assert finished(http, f"/runs/{run}")["result"] == {"paid": "the tenant's"}

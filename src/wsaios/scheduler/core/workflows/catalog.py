@@ -5,8 +5,10 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.definitions.workflow.definition import Definition
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownWorkflow
 from wsaios.kernel.ports.events import Publish, Route
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.kernel.workflows.run import Published, PublishedVersion
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -43,6 +45,19 @@ class Catalog:
     def route_of(self, name: str) -> dict[int, int]:
         """Return the percentage of new runs by version number. Empty if the name was never published."""
         return self._workflows[name].route if name in self._workflows else {}
+
+    def author_of(self, definition: Definition, run_tenant: str) -> str:
+        """Return the tenant whose key has sent the definition of a run. The owner's belong to the default tenant.
+
+        The service stores a tenant's definition as ``TENANT:NAME``, without imports. One that is not published can only
+        have come with a run of that tenant.
+        """
+        prefix, colon, _ = definition.name.partition(":")
+        if not colon or definition.imports:
+            return DEFAULT_TENANT
+        published = self._workflows.get(definition.name)
+        is_published_by_tenant = published is not None and not published.reserved
+        return prefix if is_published_by_tenant or prefix == run_tenant else DEFAULT_TENANT
 
     def publish(self, event: Publish) -> None:
         """Publish a definition, by default for all new runs. One that was published before keeps its number."""

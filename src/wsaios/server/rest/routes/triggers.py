@@ -24,10 +24,11 @@ _Position = Annotated[str, msgspec.Meta(pattern=r"^[0-9]{0,9}$", description="Th
 
 
 class NewEvent(Body):
-    """An event for all triggers and waiting steps."""
+    """An event for all triggers and waiting steps. A global admin names the `tenant` to reach that tenant's."""
 
     name: Name
     data: Any = None
+    tenant: Name | None = None
 
 
 class Emitted(msgspec.Struct):
@@ -42,6 +43,12 @@ class Signal(Body):
     event: Filter = ""
     data: Any = None
     step: Filter = ""
+
+
+class SignalToAll(Signal):
+    """An event for the waiting steps of all runs. A global admin names the `tenant` to reach that tenant's."""
+
+    tenant: Name | None = None
 
 
 class Received(msgspec.Struct):
@@ -91,14 +98,16 @@ class ListedTrigger(TriggerView, frozen=True):
 async def emit_event(call: Call, body: NewEvent) -> Emitted:
     """Send an event to all current triggers and waiting steps."""
     token = token_of(call, "event", body)
-    request = requests.EmitEvent(body.name, checked(body.data, "data"), token, again=bool(token))
+    request = requests.EmitEvent(
+        body.name, checked(body.data, "data"), token, again=bool(token), tenant=body.tenant or ""
+    )
     return Emitted(encode(await call.guard.ask(request), "event"))
 
 
 @routes.add("POST", "/signals", Role.SUBMITTER, idempotent=True)
-async def signal_runs(call: Call, body: Signal) -> Received:
+async def signal_runs(call: Call, body: SignalToAll) -> Received:
     """Send an event to the waiting steps of all runs, but not to triggers."""
-    return await _signal(call, 0, body)
+    return await _signal(call, 0, body, body.tenant or "")
 
 
 @routes.add("POST", "/runs/{run_id}/signal", Role.SUBMITTER, idempotent=True)
@@ -213,7 +222,9 @@ async def _state_of(call: Call, work: str) -> LastWork:
     return LastWork(task.state)
 
 
-async def _signal(call: Call, run: int, body: Signal) -> Received:
+async def _signal(call: Call, run: int, body: Signal, tenant: str = "") -> Received:
     token = token_of(call, "signal", run, body)
-    request = requests.SignalOn(body.event, checked(body.data, "data"), run, body.step, token, again=bool(token))
+    request = requests.SignalOn(
+        body.event, checked(body.data, "data"), run, body.step, token, again=bool(token), tenant=tenant
+    )
     return Received(await call.guard.ask(request))
