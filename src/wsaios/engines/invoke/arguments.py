@@ -10,6 +10,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.leader import Leader
 from wsaios.engines.invoke.mailbox import Mailbox
+from wsaios.engines.invoke.signatures.masked_secrets import guard_secrets, has_masked_secret
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.batches.batch_definition import EXAMPLES
 from wsaios.kernel.codec.json_text import JsonWriter
@@ -45,7 +46,10 @@ def arguments_of(attempt: Attempt, handler: Handler) -> dict[str, Any]:
         if attempt.codec == _JSON:
             if attempt.payload[:1] == b"[":
                 return _converted(_from_previous_result(_from_result(attempt.payload)[0], handler), handler)
-            return _checked(_from_json(attempt.payload), handler, attempt.hints)
+            arguments = _checked(_from_json(attempt.payload), handler, attempt.hints)
+            if handler.convert is not None and has_masked_secret(attempt):
+                guard_secrets(arguments)
+            return arguments
         if attempt.codec == Codec.MSGPACK:
             return _checked(_from_msgpack(attempt.payload), handler)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

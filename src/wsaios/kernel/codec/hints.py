@@ -1,4 +1,4 @@
-"""Describe what the JSON form of a task's arguments lacks: the class of each record, and its unset fields.
+"""Describe what the JSON form of a task's arguments lacks: the class of each record, its unset fields, and secrets.
 
 Hints are stored and sent beside the arguments. They hold no values, and are no part of any digest.
 """
@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from wsaios.kernel.codec.library_values import is_secret
 from wsaios.kernel.codec.records import SCALARS, field_names, field_value, fields_set, fields_with_own_form
 from wsaios.kernel.stored_modules import stored_module
 
@@ -45,6 +46,7 @@ class _Entry(msgspec.Struct, frozen=True, array_like=True):
     unset: tuple[str, ...] = ()
     fields: tuple[tuple[str, int], ...] = ()
     items: tuple[int, ...] = ()
+    is_secret: bool = False
 
 
 _decode_table: Final = msgspec.msgpack.Decoder(list[_Entry]).decode
@@ -85,6 +87,14 @@ def decode_hints(data: bytes) -> Hint:
     return hints[-1]
 
 
+def has_secret(data: bytes) -> bool:
+    """Return whether the arguments with these hints held a secret, which pydantic masks in JSON."""
+    try:
+        return any(entry.is_secret for entry in _decode_table(data))
+    except ValueError:
+        return False
+
+
 def is_built_in(value: Any) -> bool:
     """Return whether a value consists only of built-in types."""
     # Every submission passes here. `marshal` refuses instances of classes, and is much faster than a search in Python.
@@ -111,7 +121,8 @@ def _add(value: Any, table: dict[_Entry, int]) -> int:
         return table.setdefault(_Entry(items=items), len(table) + 1) if any(items) else 0
     names = field_names(kind)
     if names is None:
-        return 0
+        is_masked = any(map(is_secret, value)) if isinstance(value, set | frozenset) else is_secret(value)
+        return table.setdefault(_Entry(is_secret=True), len(table) + 1) if is_masked else 0
     given = fields_set(value)
     unset = () if given is None else tuple(key for key, name in names.items() if name not in given)
     # A serializer may reorder or replace what a field holds, so that its hints would describe other values.

@@ -1,0 +1,50 @@
+"""Keep a handler from taking the asterisks that pydantic writes for a secret for the secret itself."""
+
+import sys
+from functools import partial
+from typing import Any, Final
+
+from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.kernel.codec.hints import has_secret
+from wsaios.kernel.codec.library_values import is_secret
+from wsaios.kernel.codec.records import fields_of
+from wsaios.kernel.ports.engine import Attempt
+
+_MASK: Final = b"**********"
+
+
+class _MaskedSecret(GiveUp):
+    kind = "InvalidInput"
+
+
+def has_masked_secret(attempt: Attempt) -> bool:
+    """Return whether a task's sender had a secret in its arguments. The row of a batch has no hints to say so."""
+    return _MASK in attempt.payload and bool(attempt.batch or has_secret(attempt.hints))
+
+
+def guard_secrets(value: Any, place: str = "") -> None:
+    """Make `get_secret_value` raise for each masked secret in converted arguments."""
+    if is_secret(value):
+        if (mask := value.get_secret_value()) in (_MASK, _MASK.decode()):
+            # Only this object changes, so it keeps the class that its annotation names.
+            value.get_secret_value = partial(_read_masked, place, mask)
+    elif isinstance(value, list | tuple | set | frozenset):
+        for item in value:
+            guard_secrets(item, place)
+    elif isinstance(value, dict) and place:
+        for item in value.values():
+            guard_secrets(item, place)
+    elif fields := value if isinstance(value, dict) else fields_of(value):
+        for name, field in fields.items():
+            guard_secrets(field, f"{place}.{name}" if place else name)
+
+
+def _read_masked(place: str, mask: str | bytes) -> str | bytes:
+    caller = sys._getframe(1)  # noqa: SLF001  # documented
+    # Pydantic itself reads a secret to print it or to mask it again, which a model with an unread one must survive.
+    if caller.f_globals.get("__name__", "").startswith("pydantic.") and caller.f_code.co_name != "__eq__":
+        return mask
+    raise _MaskedSecret(
+        f"the secret {place} was masked when the task was stored, so its value is lost; pass the secret's name, and "
+        "read it inside the handler"
+    )
