@@ -18,7 +18,7 @@ from wsaios.scheduler.requests import AwaitStep, Request
 WorkView = Status | BatchView | RunView
 
 
-def model_wait_of(request: AwaitStep) -> ModelWait | None:
+def model_wait_of(request: AwaitStep, *, keeps_slot: bool = True) -> ModelWait | None:
     """Describe the child of a step, or return None unless only models run it. Raises `InvalidInput`."""
     handler = request.wait.subject
     options = request.options
@@ -28,7 +28,7 @@ def model_wait_of(request: AwaitStep) -> ModelWait | None:
         return None
     resources = options.get("resources")
     units = tuple(map(str, resources)) if isinstance(resources, Mapping) else None
-    return ModelWait(handler, str(options.get("concurrency_key") or ""), units)
+    return ModelWait(handler, str(options.get("concurrency_key") or ""), units, keeps_slot)
 
 
 async def awaits_models(leader: Leader, attempts: Sequence[Attempt], request: Request[Any]) -> bool:

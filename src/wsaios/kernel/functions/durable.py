@@ -190,11 +190,15 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ModelWait(msgspec.Struct, frozen=True, array_like=True):
-    """A child that calls a model, with the key and the units of the resources that its options name, if any."""
+    """A child that calls a model, with the key and the units of the resources that its options name, if any.
+
+    Its parent keeps its concurrency key while it waits. With `keeps_slot`, it also keeps its slot and its resources.
+    """
 
     handler: str
     concurrency_key: str
     resources: tuple[str, ...] | None
+    keeps_slot: bool = True
 
 
 class Budget(msgspec.Struct, array_like=True, gc=False):

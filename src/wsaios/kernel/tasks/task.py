@@ -221,7 +221,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
             one may be its `Serving`.
         versions: During a deploy that changes its arguments, its versions on the live copies. A task may fit any.
         limits_requests: Whether its limit counts the requests to a server, so that a whole request is a call by itself.
-        keep_slot: Whether its calls keep their slots and keys while they wait for models; None if it is not set.
+        keep_slot: Whether its calls keep their slots and keys while they wait for models; None for only the keys.
         outage_timeout_s: That setting of a model.
         falls_back: Whether it is a model in whose place a fallback answers now.
         clean_up: False if its cancelled tasks have nothing to undo, and so get no clean-up task or record.

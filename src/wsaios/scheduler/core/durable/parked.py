@@ -1,7 +1,7 @@
 """The concurrency keys of parked calls: durable functions that stay in memory while they wait for a child.
 
-A parked call normally releases its key. With `keep_slot`, it keeps the key while it waits for the models that the event
-lists in `kept_for`, unless one of those needs the same key.
+A parked call normally releases its key. It keeps the key while it waits for the models that the event lists in
+`kept_for`, unless one of those needs the same key.
 """
 
 from collections.abc import Sequence
@@ -74,22 +74,26 @@ class ParkedCallKeys:
         That is so for a call with `keep_slot` that is suspended only because its worker stops.
         """
         reservation = self._table.executor.slots.reservation((event.task, event.fence))
-        if reservation is None or not event.kept_for:
+        if reservation is None or not _keeps_slot(event.kept_for):
             return False
         return not self._must_release_resources(reservation, event.kept_for)
 
+    def note_suspended(self, task: Task, reservation: Reservation, event: Suspend) -> None:
+        """Hold the key of a task that is being suspended, if it waits only for models."""
+        if reservation.key and not self._must_release_key(reservation, event.kept_for) and not self.keeps_turn(event):
+            self._table.held_keys.hold(task.id, reservation.key, reservation.options.concurrency_limit)
+
     def note_released_key(self, task: Task, reservation: Reservation) -> None:
-        """Record that a task gives up its key, if it does so to wait for children."""
+        """Record that a task gives up its key, if it does so to wait for a child that is no model."""
         waits = [watcher.request.wait for watcher in self._watchers.of(task.id).values()]
         children = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
-        if reservation.shard.concurrency_key and children:
-            only_models = all(child.startswith(MODEL) for child in children)
-            self._table.released_keys.add(task, reservation, Release.MODEL if only_models else Release.CHILD)
+        if reservation.shard.concurrency_key and not all(child.startswith(MODEL) for child in children):
+            self._table.released_keys.add(task, reservation, Release.CHILD)
 
     def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
         """Return whether a call must release its concurrency key.
 
-        It keeps the key only while it waits for `models` with `keep_slot`, and none of them needs that key.
+        It keeps the key only while it waits for `models`, and none of them needs that key.
         """
         keys = {model.concurrency_key or self._spec_of(model).calls.get("concurrency_key") for model in models}
         return not models or reservation.key in keys
@@ -100,7 +104,7 @@ class ParkedCallKeys:
         It keeps them only while it waits for `models` with `keep_slot`, and none of those needs the same resources.
         """
         held = {unit for unit, _ in reservation.options.resources}
-        if not models:
+        if not _keeps_slot(models):
             return bool(held)
         return any(not held.isdisjoint(self._resources_of(model)) for model in models)
 
@@ -111,3 +115,7 @@ class ParkedCallKeys:
 
     def _spec_of(self, model: ModelWait) -> HandlerSpec:
         return self._table.executor.handlers.get(model.handler) or HandlerSpec(model.handler, "")
+
+
+def _keeps_slot(models: Sequence[ModelWait]) -> bool:
+    return any(model.keeps_slot for model in models)

@@ -19,7 +19,6 @@ _OVERLAP_WARNING: Final = (
 class Release(Enum):
     """Why a task has given up its key, in the words of the warning."""
 
-    MODEL = "waits for a model; set keep_slot=True on the handler to keep the key during that wait"
     CHILD = "waits for a call of another handler"
     BACKOFF = "waits for a retry that will reuse its stored steps"
 
@@ -44,18 +43,14 @@ class ReleasedKeys:
     def add(self, task: Task, reservation: Reservation, cause: Release) -> None:
         """Record that a task waits without its key, unless its user needs no warning.
 
-        That is so if the handler sets `keep_slot` to False or, for a wait for a model, to either value. For other waits
-        it is also so if the task has an order key (`body.turn`), which keeps the tasks in order anyway.
+        That is so if the handler sets `keep_slot` to False, or if the task has an order key (`body.turn`), which keeps
+        the tasks in order anyway.
         """
         shard = reservation.shard
         spec = self._table.executor.handlers.get(shard.handler)
         if spec is None or shard.handler in self._warned_handlers:
             return
-        if cause is Release.MODEL:
-            is_expected = spec.keep_slot is not None
-        else:
-            is_expected = spec.keep_slot is False or task.body.turn is not None
-        if not is_expected:
+        if spec.keep_slot is not False and task.body.turn is None:
             self._key_by_task[task.id] = shard.concurrency_key
             self._released_by_key.setdefault(shard.concurrency_key, {})[task.id] = _Released(reservation, cause)
 
