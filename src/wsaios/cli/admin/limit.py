@@ -70,7 +70,7 @@ def set_limit(
         typer.Option(
             "--rate",
             metavar="[UNIT=]AMOUNT/TIME",
-            help="Maximum rate, such as 60/m, tokens=100000/30s or usd=5/d. For a token bucket: 60/m,burst=10.",
+            help="Maximum rate, such as 60/m or tokens=100000/30s. For a token bucket: 60/m,burst=10.",
         ),
     ] = None,
     learn: Annotated[

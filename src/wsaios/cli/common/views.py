@@ -132,12 +132,14 @@ def not_replayed_lines(view: BatchView, replayed: int, ledger_flag: str = "") ->
     """Yield lines that explain which rows a replay skipped, and why. A suggested command ends in `ledger_flag`."""
     dropped = view.ended.get("cancelled", 0)
     expired = view.ended.get("expired", 0)
+    command = f"wsaios task replay ID{ledger_flag}"
     if dropped:
-        command = f"wsaios task replay ID{ledger_flag}"
         yield f"{amount(dropped, 'row')} dropped by drop_oldest, not replayed; use `{command}` for each"
     if expired:
         yield f"{amount(expired, 'row')} expired before starting, not replayed; submit them again"
-    if not (replayed or dropped or expired):
+    if lost := view.ended.get("lost", 0):
+        yield f"{amount(lost, 'row')} lost, not replayed; each may have run already, so check before `{command}`"
+    if not (replayed or dropped or expired or lost):
         yield "no row is failed, lost or cancelled"
 
 

@@ -181,6 +181,8 @@ class TriggerState(msgspec.Struct, omit_defaults=True):
         outages: The missed times that no backfill has started, oldest first, if the job needs every time.
         backfills: The work of failed times, and that of dropped times' backfills, until work for that time succeeds.
         latest_us: The latest time that any firing was for; 0 if release 0.13.0 or an earlier one stored the state.
+        stopped: Its application no longer declares it. It is then `paused` too.
+        stays_paused: It was already paused when it was stopped.
     """
 
     since_us: int
@@ -208,6 +210,8 @@ class TriggerState(msgspec.Struct, omit_defaults=True):
     outages: list[Gap] = []
     backfills: list[TimeRecord] = []
     latest_us: int = 0
+    stopped: bool = False
+    stays_paused: bool = False
 
 
 class Occurrence(msgspec.Struct, frozen=True):
@@ -274,8 +278,8 @@ class TriggerView(msgspec.Struct, frozen=True):
     """The status of a trigger. Times are UTC.
 
     Attributes:
-        state: ``active``, ``paused``, ``done`` (a one-time trigger whose time has passed) or ``broken`` (it cannot
-            fire).
+        state: ``active``, ``paused``, ``stopped`` (its application no longer declares it), ``done`` (a one-time trigger
+            whose time has passed) or ``broken`` (it cannot fire).
         next_at: When it is next scheduled to fire.
         last_for: The time that its latest firing was scheduled for, or at which the event or change occurred.
         last_started: The id of the task, batch or run that it started last.

@@ -46,6 +46,7 @@ class BlockingOperations(Blocking[O_co]):
     delete_batch = blocking(Operations.delete_batch)
     wait = blocking(Operations.wait)
     cancel = blocking(Operations.cancel)
+    cancel_all = blocking(Operations.cancel_all)
     pause = blocking(Operations.pause)
     resume = blocking(Operations.resume)
     replay = blocking(Operations.replay)

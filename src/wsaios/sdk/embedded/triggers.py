@@ -18,7 +18,8 @@ class TriggerDeclarations(ABC):
     """Provides `cron`, `at`, `on_event` and `on_change` for `Scheduler`.
 
     A trigger in code is declared again at every start. It is identified by its name, so it keeps its progress and picks
-    up any changes. A trigger that the code no longer declares stays until `triggers.remove`.
+    up any changes. Under ``--app``, a trigger that the code no longer declares is stopped. If you run the scheduler
+    yourself, it goes on firing until `triggers.remove`.
     """
 
     home: LoopBinding

@@ -56,7 +56,8 @@ def test_a_deploy_that_renames_a_parameter_and_drops_a_schedule(site):
     old.exit_status()
     new.wait_for("`wsaios trigger remove 'yearly bills'`")
     assert new.output.count("no longer declares") == 1
-    assert len(client.triggers.list()) == 3
+    states = {trigger.name: trigger.state for trigger in client.triggers.list()}
+    assert states == {"yearly bills": "stopped", "tidy": "active", "from-a-client": "active"}
 
     client.resume("lane:thread")
     reason = "has a version of 'bill' that takes the argument 'customer'"

@@ -123,7 +123,7 @@ async def test_everything_can_be_cancelled(scheduler: Scheduler) -> None:
         await scheduler.pause("all")
         assert (await (await scheduler.submit("one")).why()).detail == "everything is paused"
         tasks = [await scheduler.submit("one") for _ in range(5)]
-        assert await scheduler.cancel("all", reason="closing") == 6
+        assert await scheduler.cancel_all(reason="closing") == 6
         assert {(await task.status()).state for task in tasks} == {"cancelled"}
 
 

@@ -179,7 +179,7 @@ async def test_the_start_estimate_accounts_for_micro_batches(url: str) -> None:
         assert last.ahead == (first.ahead or 0) + 319
         gate.open()
         await holds.result(timeout_s=10)
-        await scheduler.cancel("all")
+        await scheduler.cancel_all()
 
 
 async def test_a_lane_whose_threads_all_timed_out_names_their_tasks(url: str) -> None:

@@ -79,7 +79,7 @@ async def test_each_change_needs_its_role(service):
 async def test_what_tenants_share_needs_a_global_admin(service, tenant, role):
     for call in (
         lambda user: user.pause("all"),
-        lambda user: user.cancel("lane:default"),
+        lambda user: user.cancel_all("default"),
         lambda user: user.order_by("fcfs"),
         lambda user: user.order_by(fair_share=FairShare({"a": 9})),
         lambda user: user.limit(Limit("tenant:a", {"tasks": 99})),

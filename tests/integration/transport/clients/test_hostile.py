@@ -336,7 +336,7 @@ async def test_a_wait_that_was_dropped_makes_room_at_once(ledger: Path, url: str
             kind, number, (name, (message,), _) = await asyncio.to_thread(raw_client.hear)
             assert (kind, number, name) == (FAILED, 2, "InvalidInput")
             assert message == "connection: the limit of 1 concurrent waits is reached"
-            await client.cancel("all")
+            await client.cancel_all()
             kind, number, (name, *_) = await asyncio.to_thread(raw_client.hear)
             assert (kind, number, name) == (FAILED, 3, "TaskFailed")
 

@@ -249,7 +249,7 @@ async def test_cancelling_everything_or_a_lane_covers_the_intake_but_not_later_w
 ) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(20_000)), delay_s=3600)
     absent.start()
-    assert await client.cancel("all", reason="enough") == 20_000
+    assert await client.cancel_all(reason="enough") == 20_000
     later = await client.submit("echo", {"value": 1})
     assert await later.result(timeout_s=60) == 1
     assert (await batch.wait(timeout_s=60)).ended == {"cancelled": 20_000}
@@ -258,7 +258,7 @@ async def test_cancelling_everything_or_a_lane_covers_the_intake_but_not_later_w
     others = await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
     elsewhere = await client.submit("shout", {"text": "a"}, delay_s=3600)
     absent.start()
-    assert await client.cancel("lane:default") == 12_000
+    assert await client.cancel_all("default") == 12_000
     assert (await others.wait(timeout_s=60)).ended == {"cancelled": 12_000}
     assert (await elsewhere.status()).state == "pending"
 
@@ -273,7 +273,7 @@ async def test_everything_is_cancelled_also_while_more_comes_than_is_admitted(
 
     flood = [asyncio.create_task(submit()) for _ in range(3)]
     batch = await client.submit_many("echo", [{}] * 10_000, delay_s=3600)
-    met = await client.cancel("all")
+    met = await client.cancel_all()
     for each in flood:
         each.cancel()
     await asyncio.gather(*flood, return_exceptions=True)
@@ -410,7 +410,7 @@ async def test_a_server_that_is_not_there_is_reported_at_once() -> None:
 
 
 async def test_reading_creates_no_ledger(postgres: PostgresServer, url: str, client: AsyncClient) -> None:
-    for look in (client.status("task_0000000000001"), client.overview(), client.cancel("all"), client.flush()):
+    for look in (client.status("task_0000000000001"), client.overview(), client.cancel_all(), client.flush()):
         with pytest.raises(LedgerUnavailable, match="no such ledger"):
             await look
     with pytest.raises(InvalidInput, match="row 1"):

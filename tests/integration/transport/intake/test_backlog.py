@@ -79,7 +79,7 @@ async def test_a_batch_that_is_replayed_after_everything_was_cancelled_comes_bac
 ) -> None:
     batch = await client.submit_many("echo", ({"value": i} for i in range(12_000)), delay_s=3600)
     async with scheduler:
-        assert await client.cancel("all") == 12_000
+        assert await client.cancel_all() == 12_000
         await client.replay(batch.id)
         await backlog.taken()
         assert (await client.overview()).live == {"pending": 12_000}
@@ -150,13 +150,13 @@ async def test_a_scheduler_cancels_what_it_has_not_admitted_as_its_clients_do(
     single = await client.submit("echo", delay_s=3600)
     async with scheduler:
         assert await scheduler.cancel(single.id) == "cancelled"
-        assert await scheduler.cancel("lane:default") == 12_000
+        assert await scheduler.cancel_all("default") == 12_000
         await scheduler.submit("echo", delay_s=3600)
         await backlog.taken()
         found = await client.overview()
         assert (found.live, found.ended) == ({"pending": 1}, {"cancelled": 12_001})
     with pytest.raises(NotRunning, match="was stopped"):
-        await scheduler.cancel("all")
+        await scheduler.cancel_all()
 
 
 @pytest.mark.slow
@@ -169,7 +169,7 @@ async def test_what_was_cancelled_with_its_lane_ends_under_a_scheduler_that_does
     await client.submit("echo", delay_s=3600)
     await client.submit("echo", delay_s=3600, lane="thread")
     async with scheduler:
-        assert await client.cancel("lane:default") == 7_011
+        assert await client.cancel_all("default") == 7_011
     async with Scheduler(url):
         await backlog.taken()
         found = await client.overview()
@@ -193,7 +193,7 @@ async def test_a_lane_that_is_cancelled_while_the_core_is_rebuilt_is_cancelled_f
 
     monkeypatch.setattr(IntakeReader, "mark_cancelled", without_a_core)
     async with scheduler:
-        told = await scheduler.cancel("lane:default")
+        told = await scheduler.cancel_all("default")
     async with Scheduler(url):
         await backlog.taken()
         found = await client.overview()
@@ -270,7 +270,7 @@ async def test_what_ended_before_it_was_admitted_is_not_replayed_before_its_pare
     parent = await client.submit("echo", {"value": 1}, delay_s=3600)
     called_off = await client.submit("echo", {"value": 2}, depends_on=parent)
     async with scheduler:
-        await client.cancel("all")
+        await client.cancel_all()
         await backlog.taken()
         refused = await client.submit("echo", {"colour": "red"}, depends_on=await client.submit("echo", delay_s=3600))
         for child in (called_off, refused):

@@ -44,7 +44,7 @@ async def test_a_question_is_withdrawn_when_its_caller_gives_up(
     await client.submit("echo", {})
     deaf = Owner(url, "--no-serve").start()
     try:
-        cancelling = asyncio.create_task(client.cancel("all"))
+        cancelling = asyncio.create_task(client.cancel_all())
         await rows(postgres, url, "question", 1)
         cancelling.cancel()
         await rows(postgres, url, "question", 0)

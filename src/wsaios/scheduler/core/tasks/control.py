@@ -20,7 +20,7 @@ import msgspec
 from wsaios.kernel.errors import NotPossible, UnknownBatch, UnknownLane, UnknownTask
 from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.models.cascade import is_held
-from wsaios.kernel.ports.events import Act, Scope, Token
+from wsaios.kernel.ports.events import Act, OnlyState, Replayed, Scope, Token
 from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, QueryResult
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.tasks.parked import Parked
@@ -46,6 +46,8 @@ class Sweep(msgspec.Struct):
         asked_us: When it was requested, or 0 if unknown. Tasks cancelled or replayed after that are left alone.
         but: The scopes that it skips, because a later, opposite request has taken them over; see `_overrule`.
         spared_from: If spared work has asked for a replay, the mark that each task gets; see `accounts/spared.py`.
+        only, counts_lost: As in the request.
+        skipped_lost: The number of lost tasks that a replay has skipped so far.
         key: The key of the fact in which it is stored. The names of these fields are stored too.
     """
 
@@ -59,6 +61,17 @@ class Sweep(msgspec.Struct):
     asked_us: int = 0
     but: list[Scope] = []
     spared_from: str = ""
+    only: OnlyState | None = None
+    counts_lost: bool = False
+    skipped_lost: int = 0
+
+    @property
+    def states(self) -> tuple[int, ...]:
+        """The states of the finished tasks that a replay looks at."""
+        if self.only == "cancelled":
+            return (int(State.CANCELLED),)
+        # A replay of a lane or of everything skips cancelled tasks, which users cancelled at unrelated times.
+        return _REPLAYABLE if self.scope.kind == "batch" and self.only is None else _FAILED_OR_LOST
 
     def was_requested_before(self, at_us: int) -> bool:
         """Return whether the sweep was requested before `at_us`."""
@@ -434,11 +447,14 @@ class TaskControl:
             spans = [(first, IdRange(first, length).last) for first, length in batch.ranges] if batch else []
             if batch is not None:
                 self._note_batch_sweep(event, batch)
-        self._overrule(verb, scope)
+        if event.only != "failed":
+            self._overrule(verb, scope)
         keys = (f"{verb} {scope.key} {serial}" for serial in count(1))
         key = next(key for key in keys if key not in self._sweeps)
         sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, event.token, key, asked_us=self._table.now_us)
         sweep.spared_from = event.spared_from
+        sweep.only = event.only
+        sweep.counts_lost = event.counts_lost
         self._cancels_by_scope = None
         self._store(sweep)
         self._query_next_chunk(sweep)
@@ -459,7 +475,7 @@ class TaskControl:
             # when they are admitted.
             reason = table.cancelled_batches[batch.id] = event.reason or "cancelled"
             table.commit.facts.append((CALLED_OFF, str(batch.id), reason))
-        elif table.cancelled_batches.pop(batch.id, None) is not None:
+        elif event.only != "failed" and table.cancelled_batches.pop(batch.id, None) is not None:
             table.commit.facts.append((CALLED_OFF, str(batch.id), None))
 
     def _overrule(self, verb: str, scope: Scope) -> None:
@@ -488,7 +504,7 @@ class TaskControl:
         self._table.commit.facts.append(("sweep", sweep.key, None))
         self._cancels_by_scope = None
         self._sweeps_changed = True
-        self._table.reply(sweep.token, sweep.met)
+        self._table.reply(sweep.token, Replayed(sweep.met, sweep.skipped_lost) if sweep.counts_lost else sweep.met)
 
     def _query_next_chunk(self, sweep: Sweep) -> None:
         if not sweep.spans:
@@ -498,9 +514,7 @@ class TaskControl:
         if sweep.verb == "cancel":
             self._table.ask(LiveAfter(first_id - 1, last_id, _CHUNK), partial(self._apply_chunk, sweep))
         else:
-            # A replay of a lane or of everything skips cancelled tasks, which users cancelled at unrelated times.
-            states = _REPLAYABLE if sweep.scope.kind == "batch" else _FAILED_OR_LOST
-            self._table.ask(EndedAfter(first_id - 1, last_id, states, _CHUNK), partial(self._apply_chunk, sweep))
+            self._table.ask(EndedAfter(first_id - 1, last_id, sweep.states, _CHUNK), partial(self._apply_chunk, sweep))
 
     def _apply_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         if self._sweeps.get(sweep.key) is not sweep:
@@ -527,7 +541,12 @@ class TaskControl:
             return
         for outcome in answer.outcomes:
             is_replayable = _sweep_may_replay(outcome) and not sweep.was_requested_before(outcome.ended_us)
-            if is_replayable and self._covers(sweep, outcome.shard) and not self._is_deleted(outcome):
+            if not (is_replayable and self._covers(sweep, outcome.shard)) or self._is_deleted(outcome):
+                continue
+            if outcome.state == State.LOST:
+                # Only a task that may run at most once gets lost, and its attempt may have had its effect.
+                sweep.skipped_lost += 1
+            else:
                 self.replay(outcome)
                 self._note_replay(outcome, sweep.spared_from)
                 sweep.met += 1

@@ -1,4 +1,4 @@
-"""Compare the stored triggers with those that the code declares, and warn of any that were left behind."""
+"""Compare the stored triggers with those that the code declares, to find any that were left behind."""
 
 import shlex
 from collections.abc import Iterable
@@ -40,22 +40,33 @@ class Declarations:
         """Note that a trigger is gone, so that no warning names it."""
         self._undeclared.pop(name, None)
 
-    def warn_of_undeclared(self) -> None:
-        """Warn of each stored trigger that the code once declared, and no longer does.
+    def _is_dropped(self, trigger: RegisteredTrigger) -> bool:
+        """Return whether this leader's application has declared a trigger that may still fire, and no longer does."""
+        is_own = bool(self._application) and trigger.status.application == self._application
+        return is_own and trigger.spec.name not in self._declared_in_code and state_of(trigger) != "done"
 
-        A program with its own scheduler has no name, and may share its ledger with others. So it only warns of a
-        trigger that starts the same work at the same times as one of its own.
+    def stop_dropped(self) -> None:
+        """Stop each trigger that the application no longer declares, until something declares it again."""
+        for trigger in self._registry:
+            status = trigger.status
+            if self._is_dropped(trigger) and not status.stopped:
+                status.stopped = True
+                status.stays_paused = status.paused
+                status.paused = True
+                self._registry.touch(trigger)
+                name = trigger.spec.name
+                reason = f"it resumes if it is declared again; to delete it, run `{_remove_command(name)}`"
+                message = "stopped a trigger that the application no longer declares"
+                self._table.warn(message, trigger=name, reason=reason)
+
+    def warn_of_undeclared(self) -> None:
+        """Warn of each stored trigger that starts the same work at the same times as one that the code declares.
+
+        A program with its own scheduler has no name, and may share its ledger with others, so it stops no trigger.
         """
         for trigger in self._registry:
-            name = trigger.spec.name
-            if name in self._declared_in_code or state_of(trigger) == "done":
-                continue
-            if self._application and trigger.status.application == self._application:
-                command = _remove_command(name)
-                reason = f"it stays in the ledger; unless a newer worker declares it, remove it with `{command}`"
-                self._table.warn("the application no longer declares a trigger", trigger=name, reason=reason)
-            else:
-                self._undeclared[name] = trigger
+            if trigger.spec.name not in self._declared_in_code and state_of(trigger) != "done":
+                self._undeclared[trigger.spec.name] = trigger
         for spec in self._declared_in_code.values():
             self._warn_of_duplicates(spec)
 

@@ -35,6 +35,8 @@ def view(trigger: RegisteredTrigger, problems: dict[str, str], *, with_history: 
 def state_of(trigger: RegisteredTrigger) -> str:
     """Return a trigger's `TriggerView.state`."""
     when = trigger.spec.when
+    if trigger.status.stopped:
+        return "stopped"
     if trigger.status.paused:
         return "paused"
     if trigger.fault:

@@ -2,16 +2,29 @@
 
 import asyncio
 from collections.abc import Iterable
+from typing import Final
 
 from wsaios.definitions.limits import limits_of
 from wsaios.definitions.ordering import ordering_of
+from wsaios.kernel.costs.usage import TOKENS
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.policy import AnyPolicy, FairShare, Ordering
 from wsaios.kernel.ports.events import Barrier, Reorder, SetLimits
-from wsaios.kernel.tasks.limit import EACH, Limit, LimitView
+from wsaios.kernel.tasks.limit import EACH, REQUESTS, TASKS, Limit, LimitView
+from wsaios.kernel.tasks.task import (
+    API_HANDLER,
+    CALLBACK_HANDLER,
+    COMMAND_HANDLER,
+    MODEL,
+    WORKFLOW_HANDLER,
+    HandlerSpec,
+)
+from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
+
+_ADDED_ON_FIRST_USE: Final = (API_HANDLER, CALLBACK_HANDLER, COMMAND_HANDLER, WORKFLOW_HANDLER)
 
 
 class SettingsService:
@@ -38,20 +51,20 @@ class SettingsService:
         ordering: Ordering = await post(self._loop, lambda token: Reorder(token, wanted))
         return ordering
 
-    async def limit(self, limits: Iterable[Limit]) -> list[LimitView]:
+    async def limit(self, limits: Iterable[Limit], *, declared: bool = False) -> list[LimitView]:
         """Set these limits, and return all limits in effect with their current usage.
 
+        A limit that is `declared` in the configuration may name any handler, as it may when the scheduler starts.
+
         Raises:
-            InvalidInput: a limit is invalid or names an unknown lane.
+            InvalidInput: a limit is invalid, or could count nothing in this scheduler.
             NotRunning: the scheduler is not running.
         """
         wanted = limits_of(limits)
         core = await self._core()
-        lanes = core.executor.lanes
         for limit in wanted:
-            kind, _, lane = limit.on.partition(":")
-            if lanes and limit.bounds and kind == "lane" and lane not in (*lanes, EACH):
-                raise InvalidInput("limit.on", f"there is no lane {lane!r}; known lanes: {', '.join(sorted(lanes))}")
+            if limit.bounds and not (declared and limit.on.startswith("handler:")):
+                _check_subject(limit, core.executor)
         views: list[LimitView] = await post(self._loop, lambda token: SetLimits(token, wanted))
         return views
 
@@ -63,3 +76,28 @@ class SettingsService:
         if core is None:
             raise self._loop.not_running()
         return core
+
+
+def _check_subject(limit: Limit, executor: Executor) -> None:
+    """Raise `InvalidInput` if a limit is on a lane or handler that is unknown, or in a unit that its model lacks.
+
+    A client that stores a limit while no scheduler runs knows no lanes or handlers, and so accepts any.
+    """
+    kind, _, name = limit.on.partition(":")
+    if kind not in {"lane", "handler"} or name == EACH or not executor.lanes:
+        return
+    known = executor.lanes if kind == "lane" else executor.handlers
+    if name not in known and name not in _ADDED_ON_FIRST_USE:
+        raise InvalidInput("limit.on", f"there is no {kind} {name!r}; known {kind}s: {', '.join(sorted(known))}")
+    if kind == "handler" and name.startswith(MODEL):
+        _check_units(limit, executor.handlers[name])
+
+
+def _check_units(limit: Limit, model: HandlerSpec) -> None:
+    """Raise `InvalidInput` for a unit that a model neither reports nor declares. Other handlers may report any unit."""
+    rate_units = {REQUESTS, TOKENS, *(unit for unit, _ in model.options.costs or ())}
+    running_units = {TASKS, *(unit for unit, _ in model.options.resources or ())}
+    for field, units, counted in (("rates", limit.rates, rate_units), ("running", limit.running, running_units)):
+        if uncounted := sorted(units.keys() - counted):
+            reason = f"{model.name} counts no {uncounted[0]!r}, only {', '.join(sorted(counted))}"
+            raise InvalidInput(f"limit.{field}", f"{reason}; to limit money, use max_cost or a quota")

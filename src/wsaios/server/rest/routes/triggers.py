@@ -120,7 +120,7 @@ async def signal_run(call: Call, run_id: str, body: Signal) -> Received:
 async def list_triggers(
     call: Call,
     *,
-    state: tuple[Literal["active", "paused", "broken", "done"], ...] = (),
+    state: tuple[Literal["active", "paused", "stopped", "broken", "done"], ...] = (),
     name: Filter = "",
     attention: bool = False,
     cursor: _Position = "",

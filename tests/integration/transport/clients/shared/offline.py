@@ -46,7 +46,7 @@ async def test_operations_without_an_owner(client: AsyncClient) -> None:
     assert len([each async for each in client.as_completed(batch)]) == 10
     assert (await client.wait(batch.id)).ended == {"cancelled": 10}
     with pytest.raises(NoOwner, match="lane"):
-        await client.cancel("lane:default")
+        await client.cancel_all("default")
     with pytest.raises(UnknownTask):
         await client.cancel("task_0000000000001")
 

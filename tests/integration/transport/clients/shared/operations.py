@@ -93,9 +93,17 @@ async def test_times_that_could_not_be_shown_are_refused(owner: Owner, client: A
 @pytest.mark.critical
 async def test_a_reason_with_a_nul_is_refused(owner: Owner, client: AsyncClient) -> None:
     task = await client.submit("echo", {}, delay_s=3600)
-    for target in ("all", "lane:default", task.id):
+    for cancel, target in ((client.cancel_all, None), (client.cancel_all, "default"), (client.cancel, task.id)):
         with pytest.raises(InvalidInput, match="reason: must be a string without NUL"):
-            await client.cancel(target, reason="a\0b")
+            await cancel(target, reason="a\0b")
+    assert (await task.status()).state == "pending"
+
+
+@pytest.mark.parametrize("target", ["all", "lane:default"])
+async def test_cancel_takes_only_ids(owner: Owner, client: AsyncClient, target: str) -> None:
+    task = await client.submit("echo", {}, delay_s=3600)
+    with pytest.raises(InvalidInput, match="cancel_all"):
+        await client.cancel(target)
     assert (await task.status()).state == "pending"
 
 

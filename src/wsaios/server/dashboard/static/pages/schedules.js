@@ -12,14 +12,15 @@ import { stateOf } from "./batches.js";
 import { backfillDialog, historyStrip, stripLegend } from "./schedule_history.js";
 import { workLink } from "./task_details.js";
 
-const STATES = ["active", "paused", "broken", "done"];
+const STATES = ["active", "paused", "stopped", "broken", "done"];
 
 const isTimed = (spec) => ["cron", "time"].includes(spec.when.on);
 
 const detail = (words, kind) => words && h("small", { class: kind }, words);
 
-const nameCell = ({ name, fault, skipping, waiting }) => [
+const nameCell = ({ name, state, fault, skipping, waiting }) => [
   name,
+  detail(state === "stopped" && t("Its application no longer declares it.")),
   detail(serverText(fault, { format: shortened }), "error"),
   detail(serverText(skipping), "error"),
   detail(waiting > 0 && t("Queued firings: {0}", number(waiting))),

@@ -13,16 +13,23 @@ const FAILED_STATES = ["failed", "lost"];
 const PAGE_SIZE = 1000;
 const MAX_TASKS = 10_000;
 
-/** Return the ids of the matching tasks, oldest first, and whether there may be more. */
+/** Say that a replay leaves out so many lost tasks. Only tasks that may run at most once get lost. */
+export const lostNote = (count) =>
+  t("Lost tasks are skipped, because they may have run already: {0}. Replay each from its own page.", number(count));
+
+/** Return the ids of the matching failed tasks, oldest first, whether there may be more, and how many are lost. */
 async function matchingTasks(filters) {
   const ids = [];
+  let lost = 0;
   let cursor = null;
   do {
     const page = await get("/tasks", { ...filters, order: "oldest", cursor, limit: PAGE_SIZE });
-    ids.push(...page.items.map((task) => task.id));
+    const failed = page.items.filter((task) => task.state === "failed");
+    ids.push(...failed.map((task) => task.id));
+    lost += page.items.length - failed.length;
     cursor = page.next;
   } while (cursor && ids.length < MAX_TASKS);
-  return { ids, hasMore: Boolean(cursor) };
+  return { ids, hasMore: Boolean(cursor), lost };
 }
 
 /** Replay a task, and return the error if that fails. At the key's request limit, wait and try again. */
@@ -93,10 +100,10 @@ async function replayAll(ids, signal) {
 /** Return the button for a list with these filters, if they can select failed tasks. `hint` says what it hides. */
 export function replayButton(filters, hint, signal) {
   const state = FAILED_STATES.filter((name) => !filters.state || filters.state.includes(name));
-  if (!hasRole("operator") || !state.length) return null;
-  const withHint = (words) => (hint ? `${words}\n${hint}` : words);
+  if (!hasRole("operator") || !state.includes("failed")) return null;
   const onclick = busy(async () => {
-    const { ids, hasMore } = await matchingTasks({ ...filters, state });
+    const { ids, hasMore, lost } = await matchingTasks({ ...filters, state });
+    const withHint = (words) => [words, lost > 0 && lostNote(lost), hint].filter(Boolean).join("\n");
     if (signal.aborted) return;
     if (!ids.length) throw new Error(withHint(t("No failed task matches these filters.")));
     const question = hasMore
