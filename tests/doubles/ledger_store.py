@@ -11,7 +11,7 @@ from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.storage.record import Record
-from wsaios.kernel.tasks.task import Batch, BatchState, Codec, Outcome, Shard, Task
+from wsaios.kernel.tasks.task import IDEMPOTENCY_WINDOW_S, Batch, BatchState, Codec, Outcome, Shard, Task
 from wsaios.kernel.workflows.run import Run, RunState, StepRow, StepState, StoredDefinition
 
 FACT_LOG_KEPT: Final = 64
@@ -67,6 +67,17 @@ class Tables:
         self.runs: dict[int, Run] = {}
         self.steps: dict[tuple[int, int, int], StepRow] = {}
         self.fact_log: dict[tuple[str, str, int], tuple[str | None, int]] = {}
+
+    def is_valid(self, key: IdempotencyRow, now_us: int) -> bool:
+        """Return whether an idempotency key has time left, or its work is unfinished or has ended within the window."""
+        since_us = now_us - int(IDEMPOTENCY_WINDOW_S * 1e6)
+        if key.until_us > now_us:
+            return True
+        if key.task in self.batches:
+            return key.task in self.unfinished() or self.batch_ends.get(key.task, 0) > since_us
+        ended = self.outcomes.get(key.task) or self.runs.get(key.task)
+        is_recent = ended is not None and not 0 < ended.ended_us <= since_us
+        return bool(key.digest) and (key.task in self.live or is_recent)
 
     def snapshot(self) -> dict[str, Any]:
         """Return a snapshot for `restore`."""
@@ -318,7 +329,8 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
     deleted = [number for _, number, batch in ended if batch and batch not in tables.batches and number not in free]
     free += deleted[:limit]
     forget(tables, free)
-    over = sorted((row.until_us, pair) for pair, row in tables.keys.items() if row.until_us <= tables.clock_us)[:limit]
+    expired = [(row.until_us, pair) for pair, row in tables.keys.items() if not tables.is_valid(row, tables.clock_us)]
+    over = sorted(expired)[:limit]
     for _, pair in over:
         del tables.keys[pair]
     logged = sorted((at_us, position) for position, (_, at_us) in tables.fact_log.items() if at_us < before_us)[:limit]

@@ -9,8 +9,6 @@ from wsaios.kernel.ports.events import Scope, Verb
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.tasks.task import BatchState, Outcome, Task
 
-_BROKEN = frozenset({State.FAILED, State.LOST})
-
 
 class Swept:
     """The tasks that are in the scope now, and whether they were all met later."""
@@ -46,11 +44,11 @@ class Swept:
     def _runs_again(self, outcome: Outcome) -> bool:
         """Of a batch also what was cancelled, but for rows that made room for newer ones.
 
-        What lacks something that it depends on never does.
+        What lacks something that it depends on never does, and neither does a lost task.
         """
         if outcome.body.dependencies_left:
             return False
-        if outcome.state in _BROKEN:
+        if outcome.state == State.FAILED:
             return True
         made_room = (outcome.body.reason or "").startswith("dropped for")
         return outcome.state == State.CANCELLED and self._scope.kind == "batch" and not made_room

@@ -168,6 +168,10 @@ class LedgerMachine(RuleBasedStateMachine):
             self.facts["state", key] = value
         self.facts = {place: value for place, value in self.facts.items() if value is not None}
 
+    def is_valid(self, key: IdempotencyRow) -> bool:
+        """No task of this machine has ended a week ago, so each stored one keeps its key."""
+        return key.until_us > self.owner.now_us or key.task in self.live or key.task in self.ended
+
     @rule(key=st.sampled_from("xyz"), number=IDS, window_us=st.integers(1, 20))
     def claim(self, key: str, number: int, window_us: int) -> None:
         row = IdempotencyRow("t", key, number, "d", self.owner.now_us + window_us)
@@ -200,7 +204,7 @@ class LedgerMachine(RuleBasedStateMachine):
             self.ended.clear()
             self.data = {number: data for number, data in self.data.items() if number not in gone}
             self.links = {(parent, child) for parent, child in self.links if not gone & {parent, child}}
-        self.keys = {key: row for key, row in self.keys.items() if row.until_us > self.owner.now_us}
+        self.keys = {key: row for key, row in self.keys.items() if self.is_valid(row)}
 
     @rule()
     def begin_again(self) -> None:
@@ -251,7 +255,7 @@ class LedgerMachine(RuleBasedStateMachine):
             assert owner.ask(DependentsOf(parent, 99)).links == sorted(link for link in self.links if link[0] == parent)
         asked = IdempotencyOf(tuple(("t", key) for key in "xyz"), owner.now_us)
         rows = [self.keys[key] for key in "xyz" if key in self.keys]
-        assert owner.ask(asked).keys == [row for row in rows if row.until_us > owner.now_us]
+        assert owner.ask(asked).keys == [row for row in rows if self.is_valid(row)]
         numbers = sorted(set(self.data) | set(self.saved) | {1})
         told = owner.write(fetch=numbers)
         assert {number: row.data for number, row in told.payloads.items()} == self.data

@@ -2,8 +2,9 @@
 
 import pytest
 
-from tests.conformance.ledger.ledger_owner import LedgerOwner, batch, ids, outcome, shard, stored, task
+from tests.conformance.ledger.ledger_owner import LedgerOwner, arguments, batch, ids, outcome, shard, stored, task
 from wsaios.kernel.ports.ledger import (
+    ArgumentsOf,
     BatchById,
     BatchesById,
     ById,
@@ -125,6 +126,11 @@ def test_dependents_of_many_come_by_parent_and_child_with_each_child_once(owner:
     answer = owner.ask(DependentsOfMany((1, 2), 2))
     assert (answer.links, ids(answer.tasks)) == ([(1, 4), (1, 5)], [4, 5])
     assert owner.ask(DependentsOfMany((), 10)).links == []
+
+
+def test_arguments_are_read_by_id(owner: LedgerOwner) -> None:
+    owner.add(task(1), task(2))
+    assert owner.ask(ArgumentsOf((2, 9))).arguments == [arguments(2)]
 
 
 def test_keys_come_in_the_order_asked_for(owner: LedgerOwner) -> None:

@@ -3,13 +3,15 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.conformance.ledger.ledger_owner import NOW_US, Another, LedgerOwner, ids, outcome, task
+from tests.conformance.ledger.ledger_owner import NOW_US, Another, LedgerOwner, batch, ids, outcome, task
 from wsaios.kernel.errors import NotRunning, WsaiosError
 from wsaios.kernel.ports.ledger import (
     ById,
     DefinitionOf,
     FactOf,
     FactsOf,
+    IdempotencyOf,
+    IdempotencyRow,
     Payload,
     ResultsOf,
     RunsBefore,
@@ -18,7 +20,7 @@ from wsaios.kernel.ports.ledger import (
     StepsOfRuns,
 )
 from wsaios.kernel.states import State
-from wsaios.kernel.tasks.task import Failure
+from wsaios.kernel.tasks.task import IDEMPOTENCY_WINDOW_S, Failure
 from wsaios.kernel.workflows.run import WHOLE, Run, RunState, StepRow, StepState, StoredDefinition
 
 VERSION = "a" * 64
@@ -41,6 +43,37 @@ def step(
 
 def all_steps(of: int) -> StepsOf:
     return StepsOf(of, -1, -1, 99)
+
+
+@pytest.mark.parametrize("kind", ["task", "run", "batch"])
+def test_an_idempotency_key_lasts_until_a_week_after_its_work_has_ended(owner: LedgerOwner, kind: str) -> None:
+    week_us = int(IDEMPOTENCY_WINDOW_S * 1e6)
+    key = IdempotencyRow("t", "refund", 7, "" if kind == "batch" else "digest", NOW_US + week_us)
+
+    def is_valid_at(now_us):
+        owner.now_us = now_us
+        owner.write(releases=[1])
+        owner.ledger.prune(NOW_US, 10)
+        is_stored = bool(owner.ask(IdempotencyOf((("t", "refund"),), 0)).keys)
+        assert bool(owner.ask(IdempotencyOf((("t", "refund"),), now_us)).keys) == is_stored
+        return is_stored
+
+    if kind == "task":
+        (waiting,) = owner.add(task(7), keys=[key])
+    elif kind == "run":
+        owner.write(definitions=[DEFINITION], runs=[run(7)], keys=[key])
+    else:
+        owner.write(batches=[batch(7, rows=1)], keys=[key])
+    ended_us = NOW_US + 3 * week_us
+    assert is_valid_at(ended_us)
+    if kind == "task":
+        owner.end(outcome(waiting, ended_us=ended_us))
+    elif kind == "run":
+        owner.write(runs=[run(7, RunState.SUCCEEDED, ended_us=ended_us)])
+    else:
+        owner.write(batches=[batch(7, rows=1, ended={int(State.SUCCEEDED): 1})])
+    assert is_valid_at(ended_us + week_us - 1000)
+    assert not is_valid_at(ended_us + week_us + 1000)
 
 
 def test_a_run_comes_back_as_it_was_written(owner: LedgerOwner) -> None:

@@ -30,6 +30,10 @@ class Leader(Protocol):
     def in_process(self) -> bool:
         """Whether the leader is this process."""
 
+    @property
+    def is_reachable(self) -> bool:
+        """Whether this process can send requests. One that a handler has forked cannot."""
+
     def ask(self, attempts: Sequence[Attempt], request: "Request[A]", *, keeps_slot: bool = False) -> "Future[A]":
         """Send a request. Cancel the future to stop waiting for the answer.
 
@@ -68,6 +72,7 @@ class _Unconnected:
     """The `Leader` of an engine that is not connected to a scheduler."""
 
     in_process = True
+    is_reachable = False
 
     def ask(self, _attempts: Sequence[Attempt], _request: "Request[A]", **_: bool) -> "Future[A]":
         """Refuse the request."""

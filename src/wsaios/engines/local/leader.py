@@ -41,6 +41,11 @@ class LocalLeader(Leader):
         self._plain_waits = PlainWaits(tracker)
         self._parking = ParkedCalls(tracker)
 
+    @property
+    def is_reachable(self) -> bool:
+        """Whether this is the process that runs the calls, and not a fork of it."""
+        return not self._tracker.is_forked
+
     def ask(self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> Future[A]:
         """Send a request to the dispatcher."""
         self._tracker.check_usable("this call's context")

@@ -28,6 +28,7 @@ TENANT_NAME: Final = "[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}"
 """Regular expression for the tenant of a credential."""
 MAX_PAYLOAD_BYTES: Final = 1 << 20
 IDEMPOTENCY_WINDOW_S: Final = 7 * 86_400.0
+"""How long a key lasts after its work has ended. The ledgers' SQL has this value too."""
 HISTORY_KEPT: Final = 32
 MAX_BATCH_SIZE: Final = 100_000
 API_HANDLER: Final = "wsaios.api"

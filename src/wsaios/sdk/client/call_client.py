@@ -175,6 +175,10 @@ class CallClient(AsyncClient):
         transport: Transport = self._own
         return transport
 
+    async def _client_of_call(self) -> None:
+        # All that this client submits is a subtask already.
+        return None
+
     def _token(self) -> str:
         return self._transport.session
 

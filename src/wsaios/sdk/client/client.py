@@ -34,6 +34,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.option_types import RunWorkflowOptions, SubmitManyOptions, SubmitOptions
 from wsaios.kernel.ports.component_calls import StateAccess
 from wsaios.kernel.reports.views import Why
+from wsaios.kernel.tasks.task import MODEL
 from wsaios.ledger.location import is_service, ledger_url
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient, StateClient
@@ -52,6 +53,7 @@ from wsaios.sdk.client.blocking import (
 from wsaios.sdk.client.blocking_operations import BlockingOperations
 from wsaios.sdk.client.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.client.handler_waits import outside_quota
+from wsaios.sdk.client.model_subtasks import blocking_error, blocks_leader, has_current_task, is_model_call_in_task
 from wsaios.sdk.client.own_order_key import refuse_own_order_key
 from wsaios.sdk.client.redirection import ledger_in_use
 from wsaios.sdk.client.typed_calls import AsyncCalls, BlockingCalls
@@ -92,6 +94,9 @@ class AsyncClient(Operations, AsyncCalls):
     On SQLite, requests go to the running scheduler's socket. If no scheduler is running, the client reads the ledger
     directly, and to write, it becomes the leader for one commit. On PostgreSQL, requests go through the
     database. The first time that the client finds no scheduler for work that it has submitted, it logs a warning.
+
+    If a handler calls a model through a client of its own ledger, that call is a subtask, so it counts towards the
+    task's cap and tenant. Any other work that it submits through a client is independent.
 
     Args:
         ledger: the ledger address, as for `Scheduler`, or the ``http://`` or ``https://`` URL of `wsaios serve`. Given
@@ -204,6 +209,8 @@ class AsyncClient(Operations, AsyncCalls):
             Unacknowledged: the scheduler did not come back, so the outcome is unknown.
             LedgerOwned: this ledger's leader does not accept clients.
         """
+        if is_model_call_in_task(handler) and (of_call := await self._client_of_call()):
+            return Task(self, task_number(await of_call.submit(handler, arguments, **options)))
         fits_caller = False
         if isinstance(arguments, CheckedArguments):
             fits_caller = True
@@ -219,6 +226,15 @@ class AsyncClient(Operations, AsyncCalls):
         task = Task(self, await self._transport.ask(request))
         await self._warn_if_unowned()
         return task
+
+    async def _client_of_call(self) -> "AsyncClient | None":
+        """Return the client that submits subtasks of the current call, if this client's ledger has that call's task."""
+        if not await has_current_task(self.status):
+            return None
+        with processes.fork_lock():
+            from wsaios.sdk.client.call_client import call_client  # noqa: PLC0415  # it extends this class
+
+        return call_client()
 
     def _submit_call(
         self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]
@@ -291,6 +307,8 @@ class AsyncClient(Operations, AsyncCalls):
             BatchStopped, InvalidInput: see `wsaios.map`.
             UnknownHandler, NoOwner: the scheduler does not offer the handler or model, or none is running.
         """
+        if is_model_call_in_task(_mapped_handler(options)) and (of_call := await self._client_of_call()):
+            return await of_call.map(data, dry_run=dry_run, **options)
         with processes.fork_lock():
             from wsaios.sdk.hosts.client import ClientHost  # noqa: PLC0415  # most programs never need it
 
@@ -301,6 +319,8 @@ class AsyncClient(Operations, AsyncCalls):
 
     async def outgoing(self, handler: str, *, keep: bool, name: str | None, options: Mapping[str, Any]) -> OpenUpload:
         """Open a batch upload to which encoded rows can be added. Prefer `submit_many`."""
+        if is_model_call_in_task(handler) and (of_call := await self._client_of_call()):
+            return await of_call.outgoing(handler, keep=keep, name=name, options=options)
         meta = {"name": name} if name else {}
         called = check_name("handler", handler)
         opening = requests.BatchOpen(called, plain(with_json_schema(options)), keep, meta, f"client:{self._token()}")
@@ -434,6 +454,11 @@ def _joined(ledger: str | Sequence[str] | None) -> str | None:
     return ",".join(map(str, ledger))
 
 
+def _mapped_handler(options: Mapping[str, Any]) -> object:
+    """Return the handler that `map` calls first with these options."""
+    return options.get("handler") or f"{MODEL}{options.get('model')}"
+
+
 def _subject(request: requests.TimedWait) -> str:
     """Return the id of the work that a request waits for."""
     if isinstance(request, requests.ResultOf):
@@ -477,7 +502,12 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         self, handler: str, arguments: Mapping[str, object] | None = None, /, **options: Unpack[SubmitOptions]
     ) -> BlockingTask:
         """Submit one task, which is durable when this returns; see `AsyncClient.submit`."""
+        self._refuse_blocked_subtask(handler)
         return BlockingTask(self._wait(self._inner.submit(handler, arguments, **options)), self._loop_thread)
+
+    def _refuse_blocked_subtask(self, handler: object) -> None:
+        if is_model_call_in_task(handler) and blocks_leader() and self._wait(has_current_task(self._inner.status)):
+            raise blocking_error()
 
     def _submit_call(self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]) -> BlockingTask:
         return self.submit(name, CheckedArguments(arguments), **options)
@@ -493,6 +523,7 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         **options: Unpack[SubmitManyOptions],
     ) -> BlockingBatch:
         """Submit a batch, reading `rows` in the calling thread; see `AsyncClient.submit_many`."""
+        self._refuse_blocked_subtask(handler)
         inner = self._inner
         outgoing = self._wait(inner.outgoing(handler, keep=keep, name=name, options=options))
         try:
@@ -522,6 +553,7 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
 
         See `AsyncClient.map`. Ctrl-C cancels the call, which pauses the batch.
         """
+        self._refuse_blocked_subtask(_mapped_handler(options))
         given: dict[str, Any] = {**options, "dry_run": dry_run}
         ended = threading.Event()
 

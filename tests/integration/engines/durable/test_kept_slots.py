@@ -1,6 +1,7 @@
 """What a task keeps while it waits, with and without `keep_slot`."""
 
 import asyncio
+import re
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from wsaios import AsyncClient, Context, LaneSpec, Limit, Scheduler
 from wsaios.engines.invoke.durable import connection
 from wsaios.engines.local.slot_release import CALL
 from wsaios.kernel.errors import InvalidInput, TaskFailed
+from wsaios.scheduler.core.durable import functions as core_functions
 
 PROMPT = {"prompt": "hello"}
 
@@ -27,6 +29,7 @@ class App:
     def __init__(self, url, **settings):
         self.scheduler = Scheduler(url, **{"grace_s": 0, **settings})
         self.scheduler.add_handler("model/chat", self.chat)
+        self.scheduler.add_handler("function", self.chat)
         self.scheduler.add_handler("probe", self.probe)
         self.answer = asyncio.Event()
         self.asked = 0
@@ -39,6 +42,9 @@ class App:
 
     async def by_call(self, context: Context):
         await context.call("ask", "model/chat", PROMPT)
+
+    async def by_call_of_handler(self, context: Context):
+        await context.call("ask", "function", PROMPT)
 
     async def by_call_many(self, context: Context):
         await context.call_many("ask", "model/chat", [PROMPT])
@@ -53,9 +59,9 @@ class App:
         async for _ in self.scheduler.as_completed(await self.scheduler.submit_many("model/chat", [PROMPT])):
             pass
 
-    async def by_client(self, context: Context, tenant="acme"):
+    async def by_client(self, context: Context, tenant="acme", handler="model/chat"):
         async with AsyncClient(self.scheduler.url) as client:
-            await (await client.submit("model/chat", PROMPT, tenant=tenant)).result()
+            await (await client.submit(handler, PROMPT, tenant=tenant)).result()
 
     async def by_sleep(self, context: Context):
         await self.scheduler.submit("model/chat", PROMPT)
@@ -78,7 +84,8 @@ class App:
 
 WAYS = {
     "context.sleep, context.wait_for": [App.by_sleep, App.by_event],
-    "context.call, context.call_many": [App.by_call, App.by_call_many, App.by_blocking_call],
+    "context.call, context.call_many of a handler": [App.by_call_of_handler],
+    "context.call, context.call_many of a model": [App.by_call, App.by_call_many, App.by_blocking_call],
     "a subtask's result, wait or as_completed": [App.by_result, App.by_wait, App.by_as_completed],
     "result in a regular def, if you run the scheduler yourself": [App.by_blocking_result],
     "a Client created in the handler, waiting for the same tenant's work": [App.by_client],
@@ -97,7 +104,8 @@ async def finish(tasks):
 
 
 @pytest.mark.parametrize(
-    "row, way", [(row, way) for row in documented_waits() for way in WAYS[row[0].removesuffix(", with keep_slot")]]
+    "row, way",
+    [(row, way) for row in documented_waits() for way in WAYS[re.sub(r", (or )?with keep_slot.*", "", row[0])]],
 )
 async def test_each_wait_keeps_what_the_manual_says(url, row, way):
     wait, slot, key, quota, timeout = row
@@ -113,7 +121,8 @@ async def test_each_wait_keeps_what_the_manual_says(url, row, way):
         await (plain_parent(context, waits) or app.probe())
 
     function = plain_parent if "blocking" in way.__name__ else parent
-    app.scheduler.add_handler("parent", function, lane="own", running=1, timeout_s=3600, keep_slot="keep_slot" in wait)
+    keep_slot = wait.endswith("keep_slot") or None
+    app.scheduler.add_handler("parent", function, lane="own", running=1, timeout_s=3600, keep_slot=keep_slot)
     async with app.scheduler as scheduler:
         await scheduler.submit("parent", {"waits": True}, tenant="acme", concurrency_key="chat")
         await eventually(lambda: app.asked and (runs[0].timer is None) == (timeout == "restarts"))
@@ -167,7 +176,6 @@ async def test_a_lane_that_it_shares_with_the_model_runs_as_many_tasks_as_it_has
 async def test_a_task_does_not_keep_what_its_child_needs(url, child, options):
     app = App(url, lanes={"default": LaneSpec("default", 1, resources={"memory": 1})})
     app.answer.set()
-    app.scheduler.add_handler("function", app.chat)
 
     @app.scheduler.handler(keep_slot=True, timeout_s=3600)
     async def parent(context: Context):
@@ -197,6 +205,50 @@ async def test_a_task_keeps_its_turn_when_its_scheduler_stops(url, no_parking):
     assert starts == ["first", "first"]
 
 
+@pytest.mark.parametrize("way", ["by_call", "by_blocking_call"])
+@pytest.mark.parametrize("cause", ["resources", "too many waits"])
+async def test_a_function_that_is_suspended_for_a_model_keeps_its_key(url, monkeypatch, way, cause):
+    app = App(url, lanes={"own": LaneSpec("own", 1, "thread" if "blocking" in way else "async", resources={"gpu": 1})})
+    if cause == "too many waits":
+        monkeypatch.setattr(connection, "_MAX_PARKED", 0)
+        monkeypatch.setattr(core_functions, "SUSPEND_AFTER_S", 0.01)
+    resources = {"gpu": 1} if cause == "resources" else {}
+    app.scheduler.add_handler("parent", getattr(app, way), lane="own", resources=resources)
+    async with app.scheduler as scheduler:
+        tasks = [await scheduler.submit("parent", concurrency_key=key) for key in "aab"]
+        for task in tasks[::2]:
+            await eventually(task.status, lambda status: status.state == "pending")
+        assert ((await tasks[1].why()).cause, app.asked) == ("concurrency_key", 2)
+        app.answer.set()
+        await finish(tasks)
+        ends = [(await task.status()).ended_at for task in tasks[:2]]
+    assert ends == sorted(ends)
+
+
+@pytest.mark.parametrize("while_stopped", [False, True])
+async def test_a_key_is_kept_across_a_restart_until_its_task_is_cancelled(url, while_stopped):
+    app = App(url, grace_s=3600)
+
+    @app.scheduler.handler(clean_up=False)
+    async def parent(context: Context):
+        await context.call("ask", "model/chat", PROMPT, delay_s=3600)
+
+    async with app.scheduler as scheduler:
+        first = await scheduler.submit("parent", concurrency_key="chat")
+        await eventually(first.steps)
+        second = await scheduler.submit("probe", concurrency_key="chat")
+    async with scheduler:
+        await eventually(second.why, lambda why: why.cause == "concurrency_key")
+        if not while_stopped:
+            await first.cancel()
+            await second.result(TIMEOUT_S)
+    if while_stopped:
+        async with AsyncClient(url) as client:
+            await client.cancel(first.id)
+        async with scheduler:
+            await second.result(TIMEOUT_S)
+
+
 @pytest.mark.slow
 async def test_a_function_in_a_process_pool_keeps_its_slot(url):
     app = App(url, lanes={"process": 1})
@@ -211,8 +263,6 @@ async def test_a_function_in_a_process_pool_keeps_its_slot(url):
 @pytest.mark.parametrize(
     "settings, options, warnings",
     [
-        ({}, {"concurrency_key": "chat"}, 1),
-        ({}, {"concurrency_key": "chat", "resources": {"memory": 1}}, 1),
         ({}, {"concurrency_key": "chat", "concurrency_limit": 4}, 0),
         ({"lanes": {"thread": 2}}, {}, 1),
         ({"lanes": {"thread": 4}}, {}, 0),
@@ -234,10 +284,10 @@ async def test_a_client_that_waits_for_another_tenant_stays_in_the_quota(url):
     app = App(url, limits=[Limit("tenant:*", {"tasks": 1})])
     app.scheduler.add_handler("parent", app.by_client)
     async with app.scheduler as scheduler:
-        await scheduler.submit("parent", {"tenant": "shared"}, tenant="acme")
+        await scheduler.submit("parent", {"tenant": "shared", "handler": "function"}, tenant="acme")
         await eventually(lambda: app.asked)
         # This later wait is seen, so the first has been looked up by then.
-        await scheduler.submit("parent", {"tenant": "own"}, tenant="own")
+        await scheduler.submit("parent", {"tenant": "own", "handler": "function"}, tenant="own")
         await eventually(lambda: app.asked == 2)
         assert (await (await scheduler.submit("probe", tenant="acme")).why()).limit == "tenant:acme"
 
@@ -245,7 +295,6 @@ async def test_a_client_that_waits_for_another_tenant_stays_in_the_quota(url):
 @pytest.mark.parametrize("holder, is_blamed", [("function", True), ("model/chat", False)])
 async def test_an_online_call_that_expires_says_if_tasks_fill_the_quota(url, capfd, holder, is_blamed):
     app = App(url, limits=[Limit("tenant:acme", {"tasks": 1})])
-    app.scheduler.add_handler("function", app.chat)
     cause = "the tenant 'acme' fills its quota (running = 1) with its own tasks"
     async with app.scheduler as scheduler:
         await scheduler.submit(holder, PROMPT, tenant="acme")

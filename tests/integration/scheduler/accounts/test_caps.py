@@ -338,3 +338,19 @@ async def test_a_goal_counts_the_rows_of_its_workflows_batch_once(scheduler, ser
     goal = scheduler.goals.add("ask", budget={"cost": 3}, strategies=[{"workflow": "rows"}])
     await eventually(expired)
     assert len(service.bill) == scheduler.goals.get(goal)["spent"]["cost"] == 3
+
+
+async def test_other_work_and_other_ledgers_stay_independent_of_a_handlers_task(scheduler, url, tmp_path):
+    scheduler.add_handler("audit", lambda: None)
+
+    @scheduler.handler()
+    async def order():
+        async with AsyncClient(url) as own, AsyncClient(f"sqlite:///{tmp_path}/other.db") as other:
+            tasks = [
+                await own.submit("model/chat", {"prompt": "hello"}),
+                await own.submit("audit"),
+                await other.submit("model/chat", {"prompt": "hello"}),
+            ]
+            return [(await task.status()).tenant for task in tasks]
+
+    assert await (await scheduler.submit("order", tenant="acme")).result(LIMIT_S) == ["acme", "default", "default"]

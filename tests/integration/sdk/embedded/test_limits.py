@@ -4,6 +4,7 @@ import asyncio
 import json
 import threading
 import time
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -306,3 +307,27 @@ async def test_the_halves_of_a_failing_micro_batch_are_requests_like_any_other(u
         batch = await scheduler.submit_many("rows", [{"i": 1}, {"i": 2}, {"i": 3}, {"i": None}], backoff_max_s=0)
         assert (await batch.wait(timeout_s=LIMIT_S)).ended == {"succeeded": 3, "failed": 1}
         assert [view.used for view in await scheduler.limit()] == [{"requests": 1 + 1 + 2 + 2}]
+
+
+@pytest.mark.parametrize(
+    "limit, refusal",
+    [
+        (Limit("handler:model/caht", {"tasks": 1}), "there is no handler 'model/caht'"),
+        (Limit("handler:model/chat", rates={"usd": Rate(5, 86_400)}), "counts no 'usd'"),
+        (Limit("handler:model/chat", {"gpu": 1}), "counts no 'gpu'"),
+        (Limit("handler:model/chat", {"tasks": 1}, {"tokens": Rate(9, 60), "requests": Rate(9, 60)}), None),
+        (Limit("handler:model/own", {"gpu": 1}, {"usd": Rate(5, 86_400)}), None),
+        (Limit("handler:search", rates={"usd": Rate(5, 86_400)}), None),
+        (Limit("handler:wsaios.command", {"tasks": 1}), None),
+        (Limit("handler:*", {"tasks": 1}), None),
+        (Limit("handler:deleted"), None),
+    ],
+)
+async def test_a_limit_that_could_count_nothing_is_refused(url: str, limit: Limit, refusal: str | None) -> None:
+    async with Scheduler(url) as scheduler:
+        scheduler.add_handler("search", Gate())
+        scheduler.add_handler("model/chat", Gate())
+        scheduler.add_handler("model/own", Gate(), costs={"usd": 0.01}, resources={"gpu": 1})
+        with pytest.raises(InvalidInput, match=refusal) if refusal else nullcontext():
+            await scheduler.limit(limit)
+        assert (limit in [view.limit for view in await scheduler.limit()]) == (limit.bounds and not refusal)

@@ -143,6 +143,19 @@ def test_errors_are_grouped_by_cause_and_replayed(served, page, key):
     shows_state(page, "succeeded")
 
 
+def test_cancelled_rows_have_their_own_replay_button(served, page, key):
+    http = served.client(key)
+    rows = {"handler": "second_time", "rows": [{"name": "later"}], "delay_s": 3600}
+    path = f"/batches/{ok(http.post('/batches', json=rows), 201)['id']}"
+    ok(http.post(f"{path}/cancel", json={}))
+    sign_in(page, key, f"#{path}")
+    shows_state(page, "cancelled")
+    expect(page.get_by_role("button", name="Replay failed rows")).to_have_count(0)
+    with page.expect_response(f"**{path}/replay") as replay:
+        press(page, "Replay cancelled rows")
+    assert (replay.value.request.post_data_json, replay.value.json()) == ({"only": "cancelled"}, {"count": 1})
+
+
 @pytest.mark.regression
 def test_the_replay_of_an_ended_job_warns_that_its_files_stay(served, page, key):
     http = served.client(key)

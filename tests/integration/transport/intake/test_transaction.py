@@ -274,6 +274,9 @@ async def test_another_user_of_the_database_may_submit_with_few_rights(
     first = await committed(clerk, "echo", {"value": 1}, schema=schema, idempotency_key="k")
     task = await committed(clerk, "echo", {"value": 2}, schema=schema, depends_on=first)
     assert await client.result(task, timeout_s=20) == 2
+    # The key's own time is over, but its task has only just ended.
+    await master.execute(f"UPDATE {schema}.idempotency SET until_us = 1")
+    assert await committed(clerk, "echo", {"value": 1}, schema=schema, idempotency_key="k") == first
     await clerk.close()
     await master.execute("DROP OWNED BY clerk; DROP ROLE clerk")
     await master.close()

@@ -260,7 +260,8 @@ DELETE FROM shard WHERE tasks = 0 AND batch <> 0 AND NOT EXISTS (SELECT 1 FROM b
 -- open.
 -- Parameters: now_us, limit
 DELETE FROM idempotency WHERE (tenant, key) IN (
-    SELECT tenant, key FROM idempotency WHERE until_us <= :now_us::bigint ORDER BY until_us, tenant, key LIMIT :limit::bigint
+    SELECT tenant, key FROM idempotency WHERE until_us <= :now_us::bigint AND NOT work_keeps_key(task, digest, :now_us::bigint)
+    ORDER BY until_us, tenant, key LIMIT :limit::bigint
     FOR UPDATE SKIP LOCKED
 );
 

@@ -133,7 +133,8 @@ SELECT to_regclass('answer_by_request_and_batch') IS NULL;
 -- Parameters: schema
 SELECT string_agg(format('ALTER FUNCTION %s SET search_path = %I, pg_temp', pg_proc.oid::regprocedure, nspname), '; ')
 FROM pg_proc JOIN pg_namespace ON pg_namespace.oid = pronamespace
-WHERE nspname = :schema::text AND proname IN ('refuse_half', 'intake_ids', 'is_known', 'intake_leave', 'intake_try')
+WHERE nspname = :schema::text
+    AND proname IN ('refuse_half', 'intake_ids', 'is_known', 'intake_leave', 'intake_try', 'task_keeps_key', 'work_keeps_key')
     AND NOT proconfig @> ARRAY[format('search_path=%I, pg_temp', nspname)];
 
 -- name: owner_now

@@ -161,10 +161,17 @@ DELETE FROM shard WHERE id IN (
 DELETE FROM shard WHERE tasks = 0 AND batch <> 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch);
 
 -- name: keys_forget
--- Delete expired idempotency keys.
+-- Delete the idempotency keys that the look-up counts as expired.
 -- Parameters: now_us, limit
 DELETE FROM idempotency WHERE (tenant, key) IN (
-    SELECT tenant, key FROM idempotency INDEXED BY idempotency_by_end WHERE until_us <= :now_us ORDER BY until_us, tenant, key LIMIT :limit
+    SELECT tenant, key FROM idempotency AS row INDEXED BY idempotency_by_end WHERE until_us <= :now_us AND NOT (EXISTS (
+        SELECT 1 FROM batch WHERE id = row.task AND (unfinished OR ended_us > :now_us - 604800000000)
+    ) OR (row.digest <> '' AND EXISTS (
+        SELECT 1 FROM live WHERE id = row.task
+        UNION ALL SELECT 1 FROM outcome WHERE id = row.task AND ended_us > :now_us - 604800000000
+        UNION ALL SELECT 1 FROM run WHERE id = row.task AND (state < 6 OR ended_us > :now_us - 604800000000)
+    )))
+    ORDER BY until_us, tenant, key LIMIT :limit
 );
 
 -- name: records_forget

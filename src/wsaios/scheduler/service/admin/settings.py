@@ -61,6 +61,9 @@ class SettingsService:
             NotRunning: the scheduler is not running.
         """
         wanted = limits_of(limits)
+        if wanted:
+            # The core may not yet know a handler that has just been registered.
+            await post(self._loop, Barrier)
         core = await self._core()
         for limit in wanted:
             if limit.bounds and not (declared and limit.on.startswith("handler:")):

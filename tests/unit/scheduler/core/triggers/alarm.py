@@ -65,6 +65,7 @@ class Alarm(Rig):
         self.fires = self.serves = True
         self.says: dict[str, object] = {}
         self.declared: list[TriggerSpec] = []
+        self.application = ""
         super().__init__(specs)
         self.step()
 
@@ -81,6 +82,7 @@ class Alarm(Rig):
         core.runs.set_language(Cel())
         core.triggers.set_parsers(LANGUAGES)
         core.wanted_triggers = self.declared
+        core.triggers.declarations.set_application(self.application, self.declared)
         return core
 
     def restart(self, after_us: int = 0, *, fires: bool = True, serves: bool | None = None) -> None:
