@@ -90,6 +90,8 @@ class Flag:
     """A model left a field out of the row's answer, which has null for it."""
     TALLIED: Final = 1 << 23
     """It has failed, and is counted in its handler's `FailureTally`."""
+    LOST_CHILD: Final = 1 << 24
+    """A step has failed because a task below it was lost, so a replay could repeat what may run at most once."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):

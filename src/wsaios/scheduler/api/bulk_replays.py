@@ -19,4 +19,4 @@ async def replay_many(
 
 def lost_note(count: int) -> str:
     """Say that a replay has skipped so many lost tasks."""
-    return f"skipped {amount(count, 'lost at_most_once task')}, which may have run already; replay each by its id"
+    return f"skipped {amount(count, 'task')} with at_most_once work that was lost, and may have run; replay each by id"

@@ -1,4 +1,4 @@
-"""The warning when a task takes a concurrency key that another gave up for a child or for a retry."""
+"""The concurrency key of a task that waits for a child, or for a retry."""
 
 import asyncio
 import threading
@@ -54,32 +54,45 @@ async def test_the_work_that_a_task_starts_takes_its_key_in_silence(scheduler, c
 
 
 @pytest.mark.parametrize(
-    "has_result, options, count",
-    [
-        (True, KEY, 1),
-        (False, KEY, 0),
-        (True, {"concurrency_key": "another chat"}, 0),
-        (True, KEY | {"order_key": "chat"}, 0),
-    ],
+    "has_result, keep_slot, keeps_key", [(True, None, True), (False, None, False), (True, False, False)]
 )
-async def test_a_key_that_is_taken_during_a_backoff_is_logged_only_after_stored_steps(
-    scheduler, capfd, has_result, options, count
-):
+async def test_a_key_is_kept_during_a_backoff_only_after_stored_steps(scheduler, has_result, keep_slot, keeps_key):
     def write():
         raise ConnectionError("the database is away")
 
-    @scheduler.handler(keep_slot=True, backoff_initial_s=3600, backoff_max_s=3600)
+    @scheduler.handler(keep_slot=keep_slot, backoff_initial_s=3600, backoff_max_s=3600, clean_up=False)
     async def reply(context: Context):
         if has_result:
             await context.step("read", list)
         await context.step("write", write)
 
     scheduler.add_handler("other", lambda: None)
-    await in_state(await scheduler.submit("reply", **options), "retrying")
-    await (await scheduler.submit("other", **KEY)).result(LIMIT_S)
-    warnings = warnings_in(capfd)
-    assert len(warnings) == count
-    assert all("waits for a retry" in line and "order_key" in line for line in warnings)
+    first = await scheduler.submit("reply", **KEY)
+    await in_state(first, "retrying")
+    second = await scheduler.submit("other", **KEY)
+    if keeps_key:
+        assert (await second.why()).cause == "concurrency_key"
+        await first.cancel()
+    await second.result(LIMIT_S)
+
+
+async def test_a_retry_goes_before_the_next_task_with_its_key(scheduler):
+    chat = []
+    writes = []
+
+    def write(history):
+        writes.append(history)
+        if len(writes) == 1:
+            raise ConnectionError("the database is away")
+        chat[:] = history
+
+    @scheduler.handler(backoff_initial_s=0.2, **KEY)
+    async def reply(context: Context, text: str):
+        await context.step("write", write, [*await context.step("read", chat.copy), text])
+
+    for task in [await scheduler.submit("reply", {"text": text}) for text in "abc"]:
+        await task.result(LIMIT_S)
+    assert chat == ["a", "b", "c"]
 
 
 async def test_only_a_call_with_a_key_is_parked_at_once(scheduler, monkeypatch):

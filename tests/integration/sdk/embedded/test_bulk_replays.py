@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from tests.polling import TIMEOUT_S, eventually
-from wsaios import AsyncClient, GiveUp, Scheduler
+from wsaios import AsyncClient, Context, GiveUp, Scheduler
+from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.events import Replayed, Scope
 from wsaios.scheduler.api.bulk_replays import replay_many
@@ -38,7 +39,7 @@ async def ended(url):
 async def test_a_lost_task_is_skipped_and_counted_but_replayed_by_its_id(ended, caplog, target, count):
     scheduler, batch = ended
     assert await scheduler.replay(target or batch.id) == count
-    assert "skipped 1 lost at_most_once task" in caplog.text
+    assert "skipped 1 task with at_most_once work" in caplog.text
     lost = list(batch)[1]
     assert (await lost.status()).state == "lost"
     assert await scheduler.replay(lost.id) == "ready"
@@ -53,3 +54,33 @@ async def test_failed_and_cancelled_rows_are_replayed_separately(ended, only, re
     async with AsyncClient(scheduler.url) as client:
         assert await replay_many(client.asked, Scope("batch", decode(batch.id, "batch")), only=only) == replayed
     assert {state: rows for state, rows in (await batch.status()).ended.items() if rows} == left
+
+
+@pytest.mark.parametrize("way", ["call", "call_many", "nested"])
+async def test_a_function_whose_child_was_lost_is_replayed_only_by_its_id(url, way):
+    scheduler = Scheduler(url, grace_s=0)
+    paid = []
+
+    @scheduler.handler(delivery="at_most_once")
+    async def pay():
+        paid.append(1)
+        if len(paid) == 1:
+            await asyncio.Future()
+
+    @scheduler.handler(clean_up=False)
+    async def order(context: Context, way: str):
+        if way == "nested":
+            await context.call("order", "order", {"way": "call"})
+        else:
+            await (context.call("pay", "pay") if way == "call" else context.call_many("pay", "pay", [{}]))
+
+    async with scheduler:
+        task = await scheduler.submit("order", {"way": way})
+        await eventually(lambda: paid)
+    async with scheduler:
+        with pytest.raises(TaskFailed):
+            await scheduler.result(task.id, timeout_s=TIMEOUT_S)
+        assert await scheduler.replay("all") == 0
+        await scheduler.replay(task.id)
+        await scheduler.result(task.id, timeout_s=TIMEOUT_S)
+    assert len(paid) == 2

@@ -12,7 +12,6 @@ from wsaios.kernel.tasks.task import MODEL, HandlerSpec, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
-from wsaios.scheduler.core.state.released_keys import Release
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
@@ -88,7 +87,7 @@ class ParkedCallKeys:
         waits = [watcher.request.wait for watcher in self._watchers.of(task.id).values()]
         children = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
         if reservation.shard.concurrency_key and not all(child.startswith(MODEL) for child in children):
-            self._table.released_keys.add(task, reservation, Release.CHILD)
+            self._table.released_keys.add(task, reservation)
 
     def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
         """Return whether a call must release its concurrency key.

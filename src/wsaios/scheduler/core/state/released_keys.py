@@ -1,46 +1,30 @@
 """Warn when a task starts with a concurrency key that another has given up in the middle of its work."""
 
-from enum import Enum
-from typing import Final, NamedTuple
+from typing import Final
 
 from wsaios.kernel.ids import encode
-from wsaios.kernel.states import State
 from wsaios.kernel.tasks.task import MODEL, Shard, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
 from wsaios.scheduler.core.state.lineages import Lineages
 from wsaios.scheduler.core.state.working_set import WorkingSet
 
 _OVERLAP_WARNING: Final = (
-    "a task has started while another with the same concurrency key {}. To run them one after another, give the "
-    "tasks an order_key; to silence this, set keep_slot=False on the handler"
+    "a task has started while another with the same concurrency key waits for a call of another handler. To run "
+    "them one after another, give the tasks an order_key; to silence this, set keep_slot=False on the handler"
 )
 
 
-class Release(Enum):
-    """Why a task has given up its key, in the words of the warning."""
-
-    CHILD = "waits for a call of another handler"
-    BACKOFF = "waits for a retry that will reuse its stored steps"
-
-
-class _Released(NamedTuple):
-    """The last reservation of a task that has given up its key."""
-
-    reservation: Reservation
-    cause: Release
-
-
 class ReleasedKeys:
-    """Tracks the tasks that have released their concurrency keys while they wait. Each handler gets one warning."""
+    """Tracks the tasks that have released their concurrency keys for children. Each handler gets one warning."""
 
     def __init__(self, table: WorkingSet, lineages: Lineages) -> None:
         self._table = table
         self._lineages = lineages
         self._key_by_task: dict[int, str] = {}
-        self._released_by_key: dict[str, dict[int, _Released]] = {}
+        self._released_by_key: dict[str, dict[int, Reservation]] = {}
         self._warned_handlers: set[str] = set()
 
-    def add(self, task: Task, reservation: Reservation, cause: Release) -> None:
+    def add(self, task: Task, reservation: Reservation) -> None:
         """Record that a task waits without its key, unless its user needs no warning.
 
         That is so if the handler sets `keep_slot` to False, or if the task has an order key (`body.turn`), which keeps
@@ -52,15 +36,7 @@ class ReleasedKeys:
             return
         if spec.keep_slot is not False and task.body.turn is None:
             self._key_by_task[task.id] = shard.concurrency_key
-            self._released_by_key.setdefault(shard.concurrency_key, {})[task.id] = _Released(reservation, cause)
-
-    def note_failure(self, task: Task, reservation: Reservation | None) -> None:
-        """Record a durable function whose attempt has failed, if its retry will continue after stored steps."""
-        durable = task.body.durable
-        # `stored_stage` identifies a stage by how many follow it. Steps stored by an earlier stage do not count.
-        has_steps = durable is not None and durable.stored_stage == len(task.body.then)
-        if has_steps and task.state == State.RETRYING and reservation is not None and reservation.shard.concurrency_key:
-            self.add(task, reservation, Release.BACKOFF)
+            self._released_by_key.setdefault(shard.concurrency_key, {})[task.id] = reservation
 
     def discard(self, task_id: int) -> None:
         """Forget a task that has its key again, or has ended."""
@@ -78,19 +54,19 @@ class ReleasedKeys:
         # A task gives up its key so that the work which it starts can have it.
         ancestors = self._lineages.of(task).above
         overtaken = [
-            released
-            for task_id, released in waiting.items()
-            if not _still_holds_key(released.reservation) and not (ancestors and encode(task_id) in ancestors)
+            reservation
+            for task_id, reservation in waiting.items()
+            if not _still_holds_key(reservation) and not (ancestors and encode(task_id) in ancestors)
         ]
         # If the key has room for all of them too, this task would have started anyway.
         if self._table.executor.slots.key_room(shard.concurrency_key, concurrency_limit) < len(overtaken):
-            for reservation, cause in overtaken:
-                self._warn(reservation.shard.handler, cause)
+            for reservation in overtaken:
+                self._warn(reservation.shard.handler)
 
-    def _warn(self, handler: str, cause: Release) -> None:
+    def _warn(self, handler: str) -> None:
         if handler not in self._warned_handlers:
             self._warned_handlers.add(handler)
-            self._table.warn(_OVERLAP_WARNING.format(cause.value), handler=handler)
+            self._table.warn(_OVERLAP_WARNING, handler=handler)
 
 
 def _still_holds_key(reservation: Reservation) -> bool:

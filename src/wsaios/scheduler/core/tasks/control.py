@@ -47,7 +47,7 @@ class Sweep(msgspec.Struct):
         but: The scopes that it skips, because a later, opposite request has taken them over; see `_overrule`.
         spared_from: If spared work has asked for a replay, the mark that each task gets; see `accounts/spared.py`.
         only, counts_lost: As in the request.
-        skipped_lost: The number of lost tasks that a replay has skipped so far.
+        skips_lost: A replay skips the tasks that `may_repeat_lost`, and counts them in `skipped_lost`.
         key: The key of the fact in which it is stored. The names of these fields are stored too.
     """
 
@@ -63,6 +63,7 @@ class Sweep(msgspec.Struct):
     spared_from: str = ""
     only: OnlyState | None = None
     counts_lost: bool = False
+    skips_lost: bool = False
     skipped_lost: int = 0
 
     @property
@@ -453,6 +454,8 @@ class TaskControl:
         key = next(key for key in keys if key not in self._sweeps)
         sweep = self._sweeps[key] = Sweep(verb, scope, reason, spans, event.token, key, asked_us=self._table.now_us)
         sweep.spared_from = event.spared_from
+        # A request without a token comes from the core, for a function that someone has replayed by its id.
+        sweep.skips_lost = event.token is not None
         sweep.only = event.only
         sweep.counts_lost = event.counts_lost
         self._cancels_by_scope = None
@@ -543,8 +546,7 @@ class TaskControl:
             is_replayable = _sweep_may_replay(outcome) and not sweep.was_requested_before(outcome.ended_us)
             if not (is_replayable and self._covers(sweep, outcome.shard)) or self._is_deleted(outcome):
                 continue
-            if outcome.state == State.LOST:
-                # Only a task that may run at most once gets lost, and its attempt may have had its effect.
+            if sweep.skips_lost and may_repeat_lost(outcome):
                 sweep.skipped_lost += 1
             else:
                 self.replay(outcome)
@@ -579,6 +581,12 @@ def may_replay(outcome: Outcome) -> bool:
     """Return whether a finished task can be replayed by its id."""
     is_step = outcome.body.step is not None or _parent_of(outcome)
     return outcome.state in _REPLAYABLE and not (is_step or _has_unmet_dependencies(outcome))
+
+
+def may_repeat_lost(outcome: Outcome) -> bool:
+    """Return whether a replay could repeat a lost task. Only a task that may run at most once gets lost."""
+    has_lost_child = outcome.state != State.SUCCEEDED and outcome.body.flags & Flag.LOST_CHILD
+    return outcome.state == State.LOST or bool(has_lost_child)
 
 
 def _parent_of(outcome: Outcome) -> int:
