@@ -28,6 +28,7 @@ from wsaios.server.access.caller import Caller
 from wsaios.server.access.workflows import definition_of
 
 _NULL: Final = b"null"
+_NAMING_FIELDS: Final = frozenset({"id", "depends_on", "handler", "model", "workflow"})
 _QUOTING_META: Final = frozenset({"notes", "expect", "method"})
 """The reader's notes quote the input, and the others say what the batch asks, such as its labels."""
 
@@ -67,7 +68,7 @@ class Inputless:
 
     async def texts(self, pages: list[TextPage | None]) -> list[TextPage | None]:
         """Leave out the live text of subtasks. What a task streams under its own id is its output."""
-        shown = []
+        shown: list[TextPage | None] = []
         for page in pages:
             if page is not None and page.pieces and await self._was_started_by_task(encode(page.cursor.task)):
                 shown.append(replace(page, pieces=[]))
@@ -153,7 +154,7 @@ async def workflow_outline(caller: Caller, version: str) -> bytes:
 
 
 def _step_outline(step: dict[str, Any]) -> dict[str, Any]:
-    outline = {name: step[name] for name in ("id", "depends_on", "handler", "model", "workflow") if name in step}
+    outline = {name: value for name, value in step.items() if name in _NAMING_FIELDS}
     if "command" in step:
         outline["command"] = step["command"][:1]
     if "http" in step:

@@ -147,13 +147,13 @@ async def test_a_standby_forgets_the_state_that_was_lost(database):
     url = f"{database.url}?schema=follows"
     leader = Scheduler(url, settings=LONG_LEASE)
     standby = Scheduler(url, settings=LONG_LEASE)
+    standby.state.set("own", "not yet stored")
     async with asyncio.timeout(LIMIT_S), leader, standby:
         leader.state.set("mode", "kept")
         await eventually(lambda: standby.state.get("mode") == "kept")
         await asyncio.to_thread(database.begin_lag)
         leader.state.set("mode", "lost")
         await eventually(lambda: standby.state.get("mode") == "lost")
-        standby.state.set("own", "not yet stored")
 
         await asyncio.to_thread(database.fail_over)
         await eventually(lambda: standby.state.get("mode") == "kept")

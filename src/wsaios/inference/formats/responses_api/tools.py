@@ -81,7 +81,7 @@ def text_arguments(text: str) -> str:
 def text_of(arguments: str) -> str:
     """Reverse `text_arguments`. Arguments of another form are taken as the text itself."""
     with suppress(msgspec.MsgspecError, KeyError):
-        return decode_foreign(arguments, dict[str, str])["input"]
+        return str(decode_foreign(arguments, dict[str, str])["input"])
     return arguments
 
 
