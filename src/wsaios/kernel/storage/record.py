@@ -10,6 +10,8 @@ import msgspec
 MAX_KEY_BYTES: Final = 1000
 MAX_WRITE_BYTES: Final = 8 << 20
 """The most bytes of keys and values in one write, so that it fits into one message between processes."""
+API_KEYS: Final = "api_keys"
+"""The collection of the service's keys, by id. Revoking one is the only change to its record."""
 MODEL_CACHE: Final = "model_cache"
 """The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
 CACHED_BY_BATCH: Final = "model_cache.batches"

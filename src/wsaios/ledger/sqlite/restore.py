@@ -6,7 +6,10 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable
+import apsw
+
+from wsaios.kernel.errors import InvalidInput, LedgerBroken, LedgerUnavailable, WsaiosError
+from wsaios.kernel.storage.record import API_KEYS
 from wsaios.ledger.leadership import LeaderLock, current_holder
 from wsaios.ledger.location import Location, files_of, resolve_path
 from wsaios.ledger.sqlite.backup import Advance, backup
@@ -22,7 +25,8 @@ _PARTS: Final = ("-wal", "-journal", "")
 def restore(location: Location, file: str, advance: Advance) -> Path | None:
     """Put a copy of the backup `file` in the ledger's place. Return the replaced ledger's new path, if there was one.
 
-    The ledger is not opened, so it may be damaged. `advance` gets the bytes copied so far and the total.
+    The ledger may be damaged. If it can be read, the API keys that it has revoked stay revoked. `advance` gets the
+    bytes copied so far and the total.
 
     Raises:
         InvalidInput: `file` does not exist, or is one of the ledger's own files.
@@ -39,6 +43,7 @@ def restore(location: Location, file: str, advance: Advance) -> Path | None:
     try:
         files.remove(incoming)
         backup(Location(file, source), str(incoming), advance)
+        _keep_revocations(ledger, incoming)
         return _replace(ledger, incoming)
     except OSError as error:
         reason = f"its files cannot be replaced ({error.strerror}); close the programs that use it, and try again"
@@ -61,6 +66,23 @@ def _checked_backup(file: str, reserved: frozenset[Path]) -> Path:
         if connection.pragma("integrity_check", 1) != "ok":
             raise LedgerBroken(file, "it is damaged; choose another backup")
     return source
+
+
+def _keep_revocations(ledger: Path, incoming: Path) -> None:
+    """Give the API keys in `incoming` the records that they have in the ledger that it replaces."""
+    keys = _api_keys(ledger)
+    if changed := [
+        (keys[key], API_KEYS, key) for key, value in _api_keys(incoming).items() if keys.get(key, value) != value
+    ]:
+        with translated(str(incoming), incoming), closing(apsw.Connection(str(incoming))) as connection, connection:
+            connection.executemany("UPDATE record SET value = ? WHERE collection = ? AND key = ?", changed)
+
+
+def _api_keys(path: Path) -> dict[str, bytes]:
+    """Return the records of a ledger's API keys by id; none if the ledger is missing, damaged or too old for them."""
+    with suppress(WsaiosError), translated(str(path), path), closing(connect_reader(path)) as connection:
+        return dict(connection.execute("SELECT key, value FROM record WHERE collection = ?", (API_KEYS,)))
+    return {}
 
 
 def _replace(ledger: Path, incoming: Path) -> Path | None:

@@ -13,6 +13,7 @@ import msgspec
 
 from wsaios.definitions.calls import check_name, seconds
 from wsaios.kernel.errors import InvalidInput, Unauthenticated
+from wsaios.kernel.storage.record import API_KEYS
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import Responder
 from wsaios.server.access.audit import AuditLog
@@ -56,7 +57,7 @@ class Keys:
     """Creates, lists, revokes and verifies keys. Changes go to the audit log as made by `by`."""
 
     def __init__(self, responder: Responder) -> None:
-        self._records = Records(responder.ask, "api_keys")
+        self._records = Records(responder.ask, API_KEYS)
         self._audit = AuditLog(responder)
 
     async def create(

@@ -152,3 +152,16 @@ async def test_nothing_is_restored_while_a_scheduler_runs(wsaios):
     async with Scheduler("wsaios.db"):
         await asyncio.to_thread(wsaios, "ledger", "backup", "backup.db")
         assert "stop it" in await asyncio.to_thread(wsaios, "ledger", "restore", "backup.db", status=2)
+
+
+def test_a_key_that_was_revoked_after_the_backup_stays_revoked(wsaios):
+    def run(*words):
+        return wsaios(*words, "--ledger", "work.db")
+
+    keys = [re.search(r"wsk_([0-9a-f]+)_", run("key", "create", "--tenant", "acme"))[1] for _ in range(2)]
+    run("ledger", "backup", "monday.db")
+    run("key", "revoke", f"key_{keys[0]}")
+    run("ledger", "restore", "monday.db")
+    listed = run("key", "list")
+    assert [re.search(rf"{key}.*(active|revoked)", listed)[1] for key in keys] == ["revoked", "active"]
+    run("ledger", "check")
