@@ -87,7 +87,8 @@ def _refuse_if_ambiguous(sample: bytes, encoding: str, source: str) -> None:
         f"if it says {_example(text, at)!r}, add " + option("encoding", name)
         for name, text in ((encoding, detected), (_WESTERN, western))
     )
-    raise InputError(source, "", f"the text may be {encoding} or {_WESTERN}; " + joined("; ", readings))
+    remedies = joined("; ", [*readings, "or save the file as UTF-8"])
+    raise InputError(source, "", f"the text may be {encoding} or {_WESTERN}; " + remedies)
 
 
 def _example(text: str, at: int) -> str:
