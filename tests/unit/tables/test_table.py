@@ -178,6 +178,17 @@ def test_utf16_and_utf32_need_no_byte_order_mark(encoding, name):
     assert [row[name] for row in values(opened(data))] == ["物流太慢了", "Größe stimmt nicht"]
 
 
+@pytest.mark.parametrize("data", [b"ab\x01\x02\x03\xe9", b"text\nGr\xf6\xdfe stimmt nicht\n" * 50 + b"\0"])
+def test_binary_data_is_refused(data):
+    with pytest.raises(InputError, match="this is not a text file"):
+        opened(data)
+
+
+def test_only_an_encoding_that_earlier_rules_lacked_changes_the_key():
+    assert opened("text\nКакая сегодня погода?".encode("cp1251")).findings.is_changed  # noqa: RUF001 - Russian
+    assert not opened("text\n今天天气怎么样".encode("gbk")).findings.is_changed
+
+
 def test_a_heading_that_is_also_valid_utf8_does_not_decide():
     data = "状态\n物流太慢了\n商品有破损\n".encode("gbk")
     assert values(opened(data)) == [{"状态": "物流太慢了"}, {"状态": "商品有破损"}]
