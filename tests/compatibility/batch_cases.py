@@ -205,8 +205,8 @@ COMMANDS = {
     "split at": f"long.jsonl {ASK} --split 120 --split-at Grüße",
     "split, embeddings": "long.jsonl --model vectors --prompt '{text}' --split 120",
     "blank rows skipped": f"survey.csv {ASK} --skip blank",
-    "named column": f"survey.csv {ASK} --keep-columns --into topic",
-    "earlier batches deleted": f"survey.csv {ASK} --delete-earlier",
+    "named column": f"survey.csv {ASK} --include blank --keep-columns --into topic",
+    "earlier batches deleted": f"survey.csv {ASK} --include blank --delete-earlier",
 }
 """The arguments of ``wsaios batch run``."""
 

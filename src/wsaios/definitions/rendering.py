@@ -29,6 +29,8 @@ PARTIAL: Final = "$partial"
 """The reserved column that marks a row whose text lacks a part of its document."""
 RECOGNISED: Final = "$ocr"
 """The reserved column that marks a row with text from OCR."""
+SHOWN: Final = "$shown"
+"""The reserved column with the texts that later stages' prompts get in place of some columns, such as ``7.5%``."""
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})
@@ -110,7 +112,8 @@ def render_stage(template: str, row: Mapping[str, Any], result: object) -> str:
     Raises:
         InvalidInput: the template needs a value that neither has.
     """
-    return template_of(template).render({**row, RESULT: result})
+    shown = row.get(SHOWN)
+    return template_of(template).render({**row, **(shown if isinstance(shown, dict) else {}), RESULT: result})
 
 
 def render_payload(
@@ -195,7 +198,7 @@ def why_unreadable(row: Mapping[str, Any]) -> str | None:
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
-    return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL, RECOGNISED}}
+    return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL, RECOGNISED, SHOWN}}
 
 
 def columns_and_arguments(row: Mapping[str, Any]) -> dict[str, Any]:

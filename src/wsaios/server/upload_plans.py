@@ -12,13 +12,18 @@ from wsaios.batches.plan.calling.on_workers import refuse_untyped
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.batches.plan.planner import prepare
+from wsaios.batches.results.blank_rows import blank_result
+from wsaios.batches.results.kept_columns import result_rows
+from wsaios.batches.results.reader import ResultRow
+from wsaios.batches.results.stored_blank_rows import blank_row_pages
 from wsaios.batches.rows.prompts import Prompts
 from wsaios.batches.rows.reader import InputEntry, entries, text_column, wanted_columns
-from wsaios.batches.rows.stored_rows import definition_options, stored_rows
+from wsaios.batches.rows.stored_rows import definition_options, storable, stored_rows
 from wsaios.config.file import Config
 from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import OPTIONS, check_options
 from wsaios.definitions.template import Template
+from wsaios.kernel.batches.stored_text import StoredText
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
 from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
@@ -32,6 +37,7 @@ from wsaios.server.attachments import UploadedAttachments
 from wsaios.server.rest.batch_models import FilePreview, UploadForm
 from wsaios.server.rest.spelling import field_spelling
 from wsaios.server.uploaded_file import UploadedFile
+from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.source import InputTable
 
 MAX_ID_LENGTH: Final = 256
@@ -106,6 +112,19 @@ class UploadPlan:
     def blobs(self) -> Iterator[Blob]:
         """Yield the content of the rows' attachments, each once."""
         return self._plan.blobs()
+
+    def blank_pages(self, batch_id: str) -> Iterator[StoredText]:
+        """Yield the texts that keep the ids and the columns of the blank rows with the batch."""
+        return blank_row_pages(batch_id, self._blank_rows())
+
+    def _blank_rows(self) -> Iterator[ResultRow]:
+        plan = self._plan
+        if not (self.definition and "keeps_blank_rows" in plan.blank_rows_meta()):
+            return
+        for row in result_rows(plan.table, self.count, with_blank=True):
+            if row.number in (plan.table.blank or ()):
+                input_id = None if self.id_column is None else row_id(row, self.id_column, source=plan.file.name)
+                yield blank_result(row.number, input_id, storable(row.values))
 
     def preview(self) -> FilePreview:
         """Return the start of the rows that the batch has."""

@@ -10,12 +10,14 @@ from wsaios.kernel.message import option
 from wsaios.tables.formats.extra_rows import BLANK, EXTRA_ROWS, skip_text
 
 FORMATS: Final = ("csv", "tsv", "text", "json", "jsonl", "xlsx", "parquet", "tagged", "documents")
+ALL_SHEETS: Final = "*"
+"""The value of `sheet` that reads several as one table. Excel allows it in no sheet's name."""
 _FORMAT_ALIASES: Final = {"txt": "text", "ndjson": "jsonl"}
 _DELIMITER_NAMES: Final = {"tab": "\t", "\\t": "\t", "comma": ",", "semicolon": ";"}
 
 
 class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How a table is written, and which kinds of rows to `skip`. None means to detect it, and to skip none."""
+    """How a table is written, and which kinds of rows to `skip` or to `include`. None is the default."""
 
     format: str | None = None
     encoding: str | None = None
@@ -25,6 +27,12 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     sheet: str | None = None
     quoting: str | None = None
     skip: str | None = None
+    include: str | None = None
+
+    @property
+    def included(self) -> list[str]:
+        """The kinds of rows to read as data."""
+        return [] if self.include is None else sorted({kind.strip() for kind in self.include.split(",")})
 
     @property
     def skipped(self) -> list[str]:
@@ -54,7 +62,8 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     def only_for_files(self) -> list[str]:
         """Return the names of the given options that cannot apply to rows in memory."""
         given = [name for name in self.__struct_fields__ if getattr(self, name) is not None]
-        return [name for name in given if name != "skip" or self.skips_extra_rows]
+        kinds = {"skip": self.skipped, "include": self.included}
+        return [name for name in given if kinds.get(name) != [BLANK]]
 
     def refuse_blank(self) -> None:
         """Raise `InvalidInput` if blank rows are to be skipped. Call it where the rows fill no prompt."""
@@ -84,15 +93,26 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
             raise InvalidInput(option("header_line"), f"must be from 1 to 1,000,000, not {self.header_line}")
         if self.quoting not in {None, "standard", "none"}:
             raise InvalidInput(option("quoting"), f"must be standard or none, not {self.quoting!r:.80}")
-        if not {BLANK, *EXTRA_ROWS}.issuperset(self.skipped):
-            reason = f"must be blank, headers or hidden, or several with commas between them, not {self.skip!r:.80}"
-            raise InvalidInput(option("skip"), reason)
+        self._check_row_kinds()
         if ":" in (self.skip or "") and not (self.blank_column and self.skip_values[-1].startswith(BLANK)):
             reason = f"a colon goes between blank and a column, as in blank:comment, not {self.skip!r:.80}"
             raise InvalidInput(option("skip"), reason)
         skip = skip_text(self.skip_values) or None
         encoding = None if self.encoding is None else _codec(self.encoding)
-        return msgspec.structs.replace(self, format=kind, delimiter=delimiter, encoding=encoding, skip=skip)
+        include = ",".join(self.included) or None
+        return msgspec.structs.replace(
+            self, format=kind, delimiter=delimiter, encoding=encoding, skip=skip, include=include
+        )
+
+    def _check_row_kinds(self) -> None:
+        for name, kinds in (("skip", self.skipped), ("include", self.included)):
+            if not {BLANK, *EXTRA_ROWS}.issuperset(kinds):
+                given = getattr(self, name)
+                reason = f"must be blank, headers or hidden, or several with commas between them, not {given!r:.80}"
+                raise InvalidInput(option(name), reason)
+        if both := set(self.skipped).intersection(self.included):
+            reason = f"{min(both)} is also in " + option("skip") + "; pass it to only one of the two"
+            raise InvalidInput(option("include"), reason, code="conflict")
 
 
 DETECT: Final = TableOptions()

@@ -27,10 +27,10 @@ class Originals:
         self.row_key = row_key
 
     @contextmanager
-    def reader(self) -> Iterator[Take]:
-        """Read the input once, from its start."""
+    def reader(self, *, with_formats: bool = False) -> Iterator[Take]:
+        """Read the input once, from its start. `with_formats` gives a workbook's numbers as `FormattedNumber`."""
         if self._table.kind == "xlsx":
-            cells = self._sheet_columns()
+            cells = self._sheet_columns(with_formats=with_formats)
             yield lambda numbers: {
                 column: [column_cells[at - 1] for at in numbers] for column, column_cells in cells.items()
             }
@@ -43,11 +43,11 @@ class Originals:
             kept = {name: self._names[key] for name in arrow.names if (key := renamed.get(name, name)) in self._names}
             yield lambda numbers: dict(zip(kept.values(), arrow.take(numbers, list(kept)), strict=True))
 
-    def _sheet_columns(self) -> dict[str, list[Any]]:
+    def _sheet_columns(self, *, with_formats: bool) -> dict[str, list[Any]]:
         columns: dict[str, list[Any]] = {name: [] for name in self._names}
-        for row in self._table.typed_sheet():
+        for row in self._table.typed_sheet(with_formats=with_formats):
             for name, cells in columns.items():
-                cells.append(row.values[name])
+                cells.append(row.values.get(name, ""))  # another sheet may have the column
         return {column: _uniform(columns.pop(name)) for name, column in self._names.items()}
 
 

@@ -129,18 +129,21 @@ def test_the_zeros_that_xlsxwriter_stores_for_all_formulas_are_no_results(result
 
 
 @pytest.mark.parametrize(
-    "data, kept",
+    "data, kept, is_certain",
     [
-        (f"{QUALTRICS}1,a\n{QUALTRICS}2,b\n", [3, 7]),
-        ("StartDate,EndDate,Q1\nStart Date,End Date,Why?\n1,2,a\n1,2,b\n", [2, 3]),
-        ("Respondent ID,Q1\n,Open-Ended Response\n1,a\n2,b\n", [2, 3]),
-        ('"key",Q1\n1,a\n\ufeff"key",Q1\n2,b\n', [1, 3]),
+        (f"{QUALTRICS}1,a\n{QUALTRICS}2,b\n", [3, 7], True),
+        ("Q1\na\nQ1\nb\n", [1, 3], False),
+        ("StartDate,EndDate,Q1\nStart Date,End Date,Why?\n1,2,a\n1,2,b\n", [2, 3], False),
+        ("Respondent ID,Q1\n,Open-Ended Response\n1,a\n2,b\n", [2, 3], False),
+        ('"key",Q1\n1,a\n\ufeff"key",Q1\n2,b\n', [1, 3], True),
     ],
 )
-def test_further_header_rows_are_noted_and_can_be_left_out(data, kept):
+def test_further_header_rows_are_left_out_if_certain_and_otherwise_noted(data, kept, is_certain):
     table = opened(data, wanted=["Q1"])
-    assert len(values(table)) == kept[-1]
-    assert 'skip="headers"' in table.notes[-1]
+    assert len(values(table)) == (2 if is_certain else kept[-1])
+    assert ('skip="headers"' in table.notes[-1], table.is_changed) == (not is_certain, is_certain)
+    whole = opened(data, wanted=["Q1"], include="headers")
+    assert (len(values(whole)), whole.notes) == (kept[-1], [])
     rows = opened(data, wanted=["Q1", "source_row"], skip="headers").rows()
     assert [(row.values["source_row"], row.values["Q1"]) for row in rows] == list(zip(kept, "ab", strict=True))
 

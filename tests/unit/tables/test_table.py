@@ -213,7 +213,6 @@ def test_nan_is_missing_but_not_inside_text(name, data):
         ('a\n"1,250"\n', False),
         ('labels,weight\n"1,2",1.125\n', False),
         ('a\n"1,5"\n1.250\n', True),
-        ("a;b\nx;1.000\n", True),
         ("a;b\nx;1.125\n", False),
     ],
 )

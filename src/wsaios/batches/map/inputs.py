@@ -15,7 +15,7 @@ _KINDS: Final = "a pandas or Polars DataFrame, an Arrow table, a list of dicts, 
 def refuse_file_options(reading: TableOptions) -> None:
     """Raise `InvalidInput` for an option that cannot apply to rows in memory."""
     for name in reading.checked().only_for_files():
-        exception = ", except for the value blank" if name == "skip" else ""
+        exception = ", except for the value blank" if name in {"skip", "include"} else ""
         raise no_effect(name, f"applies only to a file{exception}")
 
 

@@ -11,33 +11,49 @@ A rule takes part by doing nothing if `Table.earlier_rules` is set. Otherwise it
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
 
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.plan.options.supplied import FindBatches
+from wsaios.batches.results.files import Paths
 from wsaios.inference.serving.identity import changes
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.reports.views import BatchView
-from wsaios.tables.source import Source, has_earlier_rules
+from wsaios.tables.source import InputTable, Source, has_earlier_rules
 
-if TYPE_CHECKING:
-    from wsaios.batches.plan.planner import BatchPlan
+
+class _Plan(Protocol):
+    """What this module needs of a `BatchPlan`."""
+
+    @property
+    def table(self) -> InputTable: ...
+    @property
+    def files(self) -> Paths | None: ...
+    @property
+    def key(self) -> str: ...
+    @property
+    def shared_key(self) -> str | None: ...
+    @property
+    def revisions(self) -> dict[str, str]: ...
+
+
+_PlanT = TypeVar("_PlanT", bound=_Plan)
 
 
 def plan_of_unfinished(
     request: BatchRequest,
     file: Source,
-    current: "BatchPlan | None",
+    current: _PlanT | None,
     find_batches: FindBatches | None,
-    make_plan: Callable[[BatchRequest], "BatchPlan"],
-) -> "BatchPlan | None":
-    """Return the plan that continues the command's unfinished batch under the earlier rules, if there is such a batch.
+    make_plan: Callable[[BatchRequest], _PlanT],
+) -> tuple[_PlanT, str] | None:
+    """Return the plan that continues the command's unfinished batch under the earlier rules, and that batch's id.
 
     `current` is the plan under today's rules, or None if they refuse the input.
     """
-    is_unchanged = current is not None and not current.table.findings.is_changed and not request.earlier_options
+    is_unchanged = current is not None and not current.table.is_changed and not request.earlier_options
     if is_unchanged or request.fresh or find_batches is None:
         return None
     batches = _batches_of_input(request, file, find_batches)
@@ -49,7 +65,7 @@ def plan_of_unfinished(
         plans = [earlier] if current is None else [earlier, current]
         newest = next((batch for batch in batches if any(_is_batch_of(plan, batch) for plan in plans)), None)
         if newest is not None and _is_left_over(newest) and _continues(earlier, newest):
-            return replace(earlier, continues=newest.id)
+            return earlier, newest.id
     file.earlier_rules = False
     return None
 
@@ -70,12 +86,12 @@ def _is_left_over(batch: BatchView) -> bool:
     return has_earlier_rules(batch.meta) and not batch.finished
 
 
-def _is_batch_of(plan: "BatchPlan", batch: BatchView) -> bool:
+def _is_batch_of(plan: _Plan, batch: BatchView) -> bool:
     has_shared_key = plan.shared_key is not None and batch.meta.get("shared_key") == plan.shared_key
     return has_shared_key or batch.meta.get("key") == plan.key
 
 
-def _continues(plan: "BatchPlan", batch: BatchView) -> bool:
+def _continues(plan: _Plan, batch: BatchView) -> bool:
     """Return whether a plan continues this batch. With other code or another server, only its own file does."""
     if not _is_batch_of(plan, batch):
         return False

@@ -20,6 +20,7 @@ class KeptColumns:
     """All columns of a checked input. `names` are their names in the results, in order of first appearance.
 
     `originals` has their own types, if both the input and the results have a format with more types than JSON.
+    `are_escaped` is `Table.is_escaped`.
     """
 
     def __init__(
@@ -48,7 +49,10 @@ class KeptColumns:
         if keep_all:
             for row in self.rows():
                 columns.update(dict.fromkeys(row.values))
+        if ROW_COLUMN in table.findings.added_columns:
+            columns.pop(ROW_COLUMN, None)
         self.input_names = tuple(columns)
+        self.are_escaped = table.is_escaped
         if selection.id_column == "id":
             columns.pop("id", None)
         # The input may be a results file, with its own `id` and `result`.

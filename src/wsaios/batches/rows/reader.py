@@ -1,6 +1,7 @@
 """Turn the rows of a batch's input into arguments in constant memory, and validate all before anything runs."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import islice
 from typing import Any, Final, Protocol
 
@@ -9,7 +10,7 @@ import msgspec
 from wsaios.batches.rows.prompts import Prompts, template_error
 from wsaios.batches.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.batches.rows.typed_cells import TypedCells
-from wsaios.definitions.rendering import PARTIAL, RECOGNISED, RESULT, row_arguments, stage_columns
+from wsaios.definitions.rendering import PARTIAL, RECOGNISED, RESULT, SHOWN, row_arguments, stage_columns
 from wsaios.definitions.template import is_blank, path_from, template_of, value_of
 from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.codec.text import listed
@@ -20,7 +21,6 @@ from wsaios.kernel.storage.blobs import Blob, resolved_size, too_large
 from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
 from wsaios.tables.formats.mapping import ColumnMapping, missing_column, row_id
 from wsaios.tables.formats.rows import Findings, Kind, Row
-from wsaios.tables.formula_escape import is_escaped
 
 MAX_ROWS: Final = 1_000_000_000
 _MAX_NOTED: Final = 100
@@ -62,6 +62,8 @@ class RowSelection(msgspec.Struct, frozen=True):
         then_prompts: the templates of later stages, by handler. Each row must have their columns.
         attachments: adds images and PDFs to a model's arguments; None if no column has any.
         model_bytes: the limit on a model's request; None if the limit on a task's arguments applies.
+        find_mark: see `Table.decimal_finder`.
+        added_columns: see `Findings`.
     """
 
     source: str
@@ -77,13 +79,15 @@ class RowSelection(msgspec.Struct, frozen=True):
     then_prompts: dict[str, str] = {}
     attachments: RowAttachments | None = None
     model_bytes: int | None = None
+    find_mark: Callable[[Row], bool | None] | None = None
+    added_columns: Collection[str] = ()
 
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns.
 
     A row with a `failure` has no arguments, and fails for that reason without a call. `own` has the arguments before
-    the batch's options apply, which is how the row is stored. `marks` are the reserved columns for its warnings.
+    the batch's options apply, which is how the row is stored. `marks` are its reserved columns.
     """
 
     number: int
@@ -92,7 +96,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     arguments: dict[str, Any]
     columns: dict[str, Any] = {}
     failure: str = ""
-    marks: dict[str, bool] = {}
+    marks: dict[str, Any] = {}
     own: dict[str, Any] = {}
 
 
@@ -173,7 +177,8 @@ def entries(
             else:
                 if findings is not None:
                     _note_warning(row, arguments, selection, findings)
-                yield InputEntry(row.number, row.line, identity, arguments, columns, marks=_marks(row), own=own)
+                marks = _marks(row, selection)
+                yield InputEntry(row.number, row.line, identity, arguments, columns, marks=marks, own=own)
                 continue
         if findings is not None:
             findings.failed_rows.add(row.number)
@@ -193,7 +198,9 @@ def _own_arguments(
         arguments = selection.mapping.apply(row, source=source)
     else:
         arguments = row.values
-        if accepted is not None and not arguments.keys() <= accepted:
+        if accepted is None and selection.added_columns:
+            arguments = {name: value for name, value in arguments.items() if name not in selection.added_columns}
+        elif accepted is not None and not arguments.keys() <= accepted:
             arguments = {name: value for name, value in arguments.items() if name in accepted}
             if len(row.values) - len(arguments) > (id_column is not None and id_column not in accepted):
                 _leave_out(row, selection, left_out, findings)
@@ -229,8 +236,10 @@ def check(open_rows: Callable[[], Iterable[Row]], selection: RowSelection, findi
     return count
 
 
-def _marks(row: Row) -> dict[str, bool]:
-    marks = {PARTIAL: True} if row.is_partial else {}
+def _marks(row: Row, selection: RowSelection) -> dict[str, Any]:
+    marks: dict[str, Any] = {PARTIAL: True} if row.is_partial else {}
+    if row.shown and selection.then_prompts:
+        marks[SHOWN] = row.shown
     return marks | {RECOGNISED: True} if row.is_recognised else marks
 
 
@@ -242,20 +251,6 @@ def _note_warning(row: Row, arguments: dict[str, Any], selection: RowSelection, 
         findings.prompt_warnings[row.number] = PARTIAL_TEXT
     elif selection.attachments is None or selection.kind != "documents":
         _note_blank(row, arguments, selection.prompts, findings)
-        if selection.kind == "csv" and selection.prompts is not None:
-            _note_escape(row, arguments, selection.prompts, findings)
-
-
-def _note_escape(row: Row, arguments: dict[str, Any], prompts: Prompts, findings: Findings) -> None:
-    """Note the first prompt that has a cell escaped as in a results file. The apostrophe may also be the user's own."""
-    text = arguments.get(prompts.kind.input_name)
-    if "escape" in findings.notes or not isinstance(text, str) or "'" not in text:
-        return
-    cells = [text] if prompts.template is None else [value_of(name, row.values) for name in prompts.template.columns]
-    if any(map(is_escaped, cells)):
-        note = f"a text has an apostrophe before =, +, - or @, first in {row.place}; the model gets the apostrophe too"
-        advice = "if an earlier run has added it, write that run's results again as .xlsx, and use that file"
-        findings.add("escape", f"{note}; {advice}")
 
 
 def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, findings: Findings) -> None:
@@ -267,9 +262,7 @@ def _note_blank(row: Row, arguments: dict[str, Any], prompts: Prompts | None, fi
     else:
         warning = prompts.template.warning(row.values)
     if warning:
-        if warning == BLANK_PROMPT:
-            findings.first_blank = findings.first_blank or row.place
-        elif warning not in findings.notes:
+        if warning != BLANK_PROMPT and warning not in findings.notes:
             findings.add(warning, f"a row has null for a placeholder, first in {row.place}; it is sent anyway")
         findings.prompt_warnings[row.number] = warning
 
@@ -300,7 +293,8 @@ def _check_placeholders(placeholders: list[str], row: Row, source: str) -> None:
 
 def _typed(arguments: dict[str, Any], cells: TypedCells, row: Row, selection: RowSelection) -> dict[str, Any]:
     try:
-        return cells.convert(arguments, decimal_comma=selection.decimal_comma)
+        find_mark = selection.find_mark and partial(selection.find_mark, row)
+        return cells.convert(arguments, decimal_comma=selection.decimal_comma, find_mark=find_mark)
     except InvalidInput as error:
         column = dict(selection.mapping.pairs).get(error.field, error.field)
         place = f"{row.place}, column {column!r}" if column else row.place
@@ -308,6 +302,8 @@ def _typed(arguments: dict[str, Any], cells: TypedCells, row: Row, selection: Ro
 
 
 def _prompt_arguments(row: Row, prompts: Prompts, selection: RowSelection, findings: Findings | None) -> dict[str, Any]:
+    if row.shown:
+        row = row.as_shown()
     values = selection.mapping.apply(row, source=selection.source)
     if selection.kind == "xlsx":
         # A spreadsheet stores a prompt such as 2024 as a number.

@@ -56,7 +56,7 @@ def stored_rows(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mappin
         return
     # The scheduler fills the template from the columns, so an ordinary row needs no arguments here.
     for row in islice(rows, selection.limit):
-        if row.failure or row.is_partial or ARGUMENTS in row.values or storable(row.values) is None:
+        if row.failure or row.is_partial or row.shown or ARGUMENTS in row.values or storable(row.values) is None:
             yield from _from_entries([row], selection)
         else:
             yield row.values
@@ -83,8 +83,9 @@ def _from_entries(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mapp
             yield storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
             continue
         own = entry.own
-        # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
-        renders = template is not None and (selection.kind != "xlsx" or template.render(columns) in own.values())
+        # A prompt gets a number as Python writes it or as its workbook shows it, and a text without its escape.
+        may_differ = selection.kind != "documents"
+        renders = template is not None and (not may_differ or template.render(columns) in own.values())
         row = columns if renders and ARGUMENTS not in columns else row_with_arguments(columns, own)
         stored = storable({**row, **entry.marks} if entry.marks else row)
         if stored is None:

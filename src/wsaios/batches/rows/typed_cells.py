@@ -19,9 +19,10 @@ import msgspec
 from wsaios.kernel.codec.library_values import scalar_type
 from wsaios.kernel.codec.typed import converter_of, members
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
 from wsaios.kernel.tasks.signature import Argument
 from wsaios.tables.formats.dates import date_parts, parse_datetime
-from wsaios.tables.formats.numbers import plain_number
+from wsaios.tables.formats.numbers import is_ambiguous, plain_number
 
 _MISSING: Final = frozenset({"", "nan", "nat", "na", "n/a", "#n/a", "<na>", "null", "none"})
 _BOOLEANS: Final = {
@@ -38,6 +39,17 @@ Parse = Callable[[Any, bool], Any]
 
 class _Unfit(ValueError):
     """The cell does not fit. The message continues a sentence that starts with the cell."""
+
+
+class _AmbiguousNumber(InvalidInput):
+    """A cell fits its argument with either decimal mark. `reason` keeps the options that it names."""
+
+    def __init__(self, name: str, cell: str, with_point: object, with_comma: object) -> None:
+        reason = f"{cell!r} can be read in two ways, and no number in the file shows its decimal mark"
+        reason += f"; for {with_point}, add " + option("decimal", ".")
+        reason += f"; for {with_comma}, add " + option("decimal", ",")
+        super().__init__(name, reason)
+        self.reason = reason
 
 
 class TypedCells:
@@ -61,10 +73,13 @@ class TypedCells:
     def __bool__(self) -> bool:
         return bool(self._columns or self._texts or self._row)
 
-    def convert(self, cells: dict[str, Any], *, decimal_comma: bool = False) -> dict[str, Any]:
+    def convert(
+        self, cells: dict[str, Any], *, decimal_comma: bool = False, find_mark: Callable[[], bool | None] | None = None
+    ) -> dict[str, Any]:
         """Return a copy of `cells` in which each has the JSON form of its argument's type.
 
         An empty cell is left out if its argument has a default, and is otherwise None if the type allows that.
+        For a cell such as ``1.250``, `find_mark` replaces `decimal_comma`, or returns None if that is unknown.
 
         Raises:
             InvalidInput: a cell does not fit; the field is the name of the argument, or empty for the whole row.
@@ -75,7 +90,10 @@ class TypedCells:
                 continue
             cell = converted[name]
             try:
-                converted[name] = _first_fit(parsers, cell, decimal_comma)
+                if find_mark is not None and isinstance(cell, str) and is_ambiguous(cell):
+                    converted[name] = _only_fit(name, parsers, cell, find_mark())
+                else:
+                    converted[name] = _first_fit(parsers, cell, decimal_comma)
             except _Unfit as unfit:
                 if not (cell is None or (isinstance(cell, str) and cell.strip().lower() in _MISSING)):
                     raise InvalidInput(name, f"{cell!r:.80} {unfit}") from None
@@ -92,6 +110,20 @@ class TypedCells:
             except _Unfit as unfit:
                 raise InvalidInput("", f"the row {unfit}") from None
         return converted
+
+
+def _only_fit(name: str, parsers: list[Parse], cell: str, decimal_comma: bool | None) -> Any:
+    """Convert an ambiguous number. If the decimal mark is not known, the type must allow only one reading."""
+    if decimal_comma is not None:
+        return _first_fit(parsers, cell, decimal_comma)
+    try:
+        with_point = _first_fit(parsers, cell, decimal_comma=False)
+    except _Unfit:
+        return _first_fit(parsers, cell, decimal_comma=True)
+    with suppress(_Unfit):
+        if (with_comma := _first_fit(parsers, cell, decimal_comma=True)) != with_point:
+            raise _AmbiguousNumber(name, cell, with_point, with_comma)
+    return with_point
 
 
 def _first_fit(parsers: list[Parse], cell: Any, decimal_comma: bool) -> Any:

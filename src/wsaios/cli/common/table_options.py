@@ -65,9 +65,24 @@ SkipInputOption = Annotated[
         rich_help_panel=_PANEL,
     ),
 ]
+IncludeOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--include",
+        metavar="blank,headers,hidden",
+        help="Treat these rows as data: those whose placeholders are all empty (blank), repeated header rows, or a "
+        "sheet's hidden rows.",
+        rich_help_panel=_PANEL,
+    ),
+]
 SheetOption = Annotated[
     str | None,
-    typer.Option("--sheet", metavar="NAME", help="Which sheet of an .xlsx file to read.", rich_help_panel=_PANEL),
+    typer.Option(
+        "--sheet",
+        metavar="NAME",
+        help="Which sheet of an .xlsx file to read, or '*' for all that have the needed columns.",
+        rich_help_panel=_PANEL,
+    ),
 ]
 OcrOption = Annotated[
     bool, typer.Option("--ocr", help="Use OCR to read images and scanned PDF pages. Doesn't need an API key.")

@@ -31,6 +31,7 @@ def run_compare(flags: dict[str, Any]) -> None:
     source = tuple(flags.pop("source"))
     as_json = flags.pop("as_json")
     flags["skip"] = last_skip(flags["skip"])
+    flags["include"] = flags["include"] and ",".join(flags["include"])
     START_UP.finish()
     needs = Needs(
         ledger=flags["ledger"],

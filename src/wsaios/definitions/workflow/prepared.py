@@ -1,6 +1,6 @@
 """Steps and workflow outputs with their expressions compiled, and the step results that they read."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
 from typing import Any, cast
@@ -10,6 +10,7 @@ from wsaios.definitions.workflow.batches import PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, command_templates, handler_of
 from wsaios.definitions.workflow.null_texts import reporting_nulls
+from wsaios.definitions.workflow.row_columns import deciding_columns, input_of, is_blank_row
 from wsaios.definitions.workflow.shared_values import compile_for_elements
 from wsaios.definitions.workflow.template import Compile, Template, expressions_in, filled, prepared, written
 from wsaios.kernel.codec.json_value import JsonValue
@@ -72,6 +73,12 @@ class PreparedStep:
         self.filter_reads = reads([] if self._filter is None else [self._filter])
         self.reads = reads(self.expressions) if alone else self.argument_reads
         self.error_reads = _error_reads(self.expressions)
+        self._input = input_of(step)
+        self._deciding_columns = [] if self._input is None else deciding_columns(step, language)
+
+    def has_blank_row(self, context: Context, inputs: Collection[str]) -> bool:
+        """Return whether the item is a row of one of these inputs, and has no text for the step's prompt."""
+        return self._input in inputs and is_blank_row(context["item"], self._deciding_columns)
 
     def argument_paths(self) -> list[tuple[str, ...]]:
         """Return the paths of the values that its arguments and options read."""

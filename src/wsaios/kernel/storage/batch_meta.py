@@ -129,6 +129,8 @@ class _InputKeys(TypedDict, total=False):
     limit: int | None
     blank_rows: str
     """`BlankRows.encoded`, for the rows that were skipped. A sample does not have it, since it lists its own rows."""
+    keeps_blank_rows: bool
+    """Is set if the user did not ask to skip those rows, so that every export has them."""
     texts: str
     """`BatchPlan.texts_digest`."""
     readers: str

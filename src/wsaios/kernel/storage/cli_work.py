@@ -34,6 +34,7 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         sources: By handler and module, a digest of each file of the functions that its steps call.
         file_steps: The model steps that ask about each row of its input files.
         file_runs: The ids of the runs whose answers those steps may take, besides `reuses`.
+        skips_blank: The inputs about whose blank rows no model is asked.
     """
 
     reuses: tuple[str, ...] = ()
@@ -44,6 +45,7 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     sources: dict[str, dict[str, str]] = {}
     file_steps: tuple[str, ...] = ()
     file_runs: tuple[str, ...] = ()
+    skips_blank: tuple[str, ...] = ()
 
 
 def work_command(verb: str, name: str) -> str:

@@ -2,11 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from typing import Final
 
 from wsaios.definitions.workflow.plan import WorkflowPlan, plan_of
 from wsaios.kernel.errors import LedgerUnavailable, UnknownRun, UnknownWorkflow
 from wsaios.kernel.reports.views import RunView
 from wsaios.sdk.client.client import Client
+
+_MAX_UNFINISHED: Final = 20
 
 
 def plans_of_run(
@@ -53,6 +56,14 @@ def has_unfinished_run(ledger: str, name: str) -> bool:
     with _unless_missing(), Client(ledger) as client:
         unfinished = client.runs(("running", "paused"), limit=1, workflow=name)
     return bool(unfinished)
+
+
+def unfinished_runs(ledger: str, plan: WorkflowPlan) -> list[RunView]:
+    """Return the newest unfinished runs of exactly this definition, with their inputs."""
+    unfinished: list[RunView] = []
+    with _unless_missing(), Client(ledger) as client:
+        unfinished = client.runs(("running", "paused"), limit=_MAX_UNFINISHED, workflow=plan.name)
+    return [run for run in unfinished if run.version == plan.version]
 
 
 @contextmanager

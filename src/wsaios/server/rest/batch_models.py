@@ -5,6 +5,7 @@ from typing import IO, Any, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.kernel.batches.stored_text import StoredText
 from wsaios.kernel.storage.blobs import Blob
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import DETECT, TableOptions
@@ -76,6 +77,9 @@ class Upload(Protocol):
 
     def blobs(self) -> Iterator[Blob]:
         """Yield the attachments that those rows refer to."""
+
+    def blank_pages(self, batch_id: str) -> Iterator[StoredText]:
+        """Yield the texts that keep the ids and the columns of the blank rows with the batch."""
 
     def preview(self) -> FilePreview:
         """Return the start of the rows that the batch has."""

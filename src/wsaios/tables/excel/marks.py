@@ -21,7 +21,6 @@ class SheetMarks:
     """The marks of one sheet, in a workbook that openpyxl has read. Lines and columns count from 1.
 
     Attributes:
-        path: The sheet's file in the workbook's archive.
         merged: The first column, first line, last column and last line of each merged range.
         hidden: The hidden lines.
         uncalculated: By line, the columns whose formulas have no stored result.
@@ -44,8 +43,8 @@ class SheetMarks:
             book = _parsed(archive, path)
             entry = next(element for element in book.iterfind(".//{*}sheet") if element.get("name") == sheet)
             relation = next(value for name, value in entry.items() if name.endswith("}id"))
-            self.path = _targets(archive, path)[relation][1]
-            with archive.open(self.path) as xml:
+            sheet_path = _targets(archive, path)[relation][1]
+            with archive.open(sheet_path) as xml:
                 if _may_have_marks(xml):
                     xml.seek(0)
                     parser.ParseFile(xml)
@@ -99,10 +98,10 @@ class SheetMarks:
 
 def _may_have_marks(xml: IO[bytes]) -> bool:
     """Search a sheet's text, which is much faster than parsing it."""
-    return any(mark.search(text) for text in overlapping_chunks(xml) for mark in _MARKS)
+    return any(mark.search(text) for text in _overlapping_chunks(xml) for mark in _MARKS)
 
 
-def overlapping_chunks(xml: IO[bytes]) -> Iterator[bytes]:
+def _overlapping_chunks(xml: IO[bytes]) -> Iterator[bytes]:
     """Yield a sheet's text in pieces, so that each short tag is whole in at least one of them."""
     text = b""
     while chunk := xml.read(_CHUNK_BYTES):

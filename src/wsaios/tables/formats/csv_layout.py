@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from wsaios.kernel.message import ANY_VALUE, option
 from wsaios.tables.formats.header import SAMPLE_ROWS, Record, find_header, matches, note_header, used_width
-from wsaios.tables.formats.numbers import uses_decimal_comma
+from wsaios.tables.formats.numbers import shown_decimal_comma, uses_decimal_comma
 from wsaios.tables.formats.rows import MAX_ROW_BYTES, Findings
 
 _DELIMITERS: Final = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
@@ -29,6 +29,7 @@ class CsvLayout(NamedTuple):
         is_regular: whether the first rows have as many fields as the header.
         is_quoted: whether a quote at the start of a field encloses it. Many programs write TSV without quoting.
         unnamed: the indexes of the columns that have values but no name.
+        lacks_decimal_mark: whether neither the separator nor the first rows show the decimal mark.
     """
 
     delimiter: str = ","
@@ -40,6 +41,7 @@ class CsvLayout(NamedTuple):
     is_regular: bool = False
     is_quoted: bool = True
     unnamed: frozenset[int] = frozenset()
+    lacks_decimal_mark: bool = False
 
 
 class _Candidate(NamedTuple):
@@ -94,10 +96,10 @@ def detect_layout(
     spaced = bool(names) and all(name.startswith(" ") and name not in wanted for name in names)
     if spaced:
         findings.add("spaces", "skipped the spaces after each separator", adjusts=not wanted)
-    decimal_comma = uses_decimal_comma(
-        (cells for _, cells in best.records[best.header + 1 :]), best.delimiter, findings
-    )
-    return CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
+    rows = [cells for _, cells in best.records[best.header + 1 :]]
+    decimal_comma = uses_decimal_comma(rows, best.delimiter, findings)
+    layout = CsvLayout(best.delimiter, line, spaced, decimal_comma, best.width, best.hits > 0, best.is_regular)
+    return layout._replace(lacks_decimal_mark=best.delimiter in ";\t" and shown_decimal_comma(rows) is None)
 
 
 def _quoting_choices(delimiter: str, *, quotes: bool | None) -> tuple[bool, ...]:

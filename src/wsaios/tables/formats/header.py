@@ -126,14 +126,29 @@ def _note_names(renamed: dict[str, str], findings: Findings, *, adjusts: bool = 
         findings.add("names", f"read the columns {listed(renamed)} as {listed(renamed.values())}", adjusts=adjusts)
 
 
-def filled_unnamed(names: Sequence[str], rows: Iterable[Sequence[Any]]) -> frozenset[int]:
+def filled_unnamed(
+    names: Sequence[str], rows: Iterable[Sequence[Any]], findings: Findings, *, earlier_rules: bool = False
+) -> frozenset[int]:
     """Return the indexes of the columns that have values but no name, apart from a first one that only counts rows."""
     empty = {index for index, name in enumerate(names) if not name.strip()}
     filled: set[int] = set()
-    if empty:
-        for cells in rows:
-            texts = ((index, str(cells[index]).strip()) for index in empty - filled if index < len(cells))
-            filled.update(index for index, text in texts if text and (index or not text.isdecimal()))
+    counts_rows = True
+    next_numbers: tuple[str, ...] = ("0", "1")
+    for cells in rows if empty else ():
+        for index in empty - filled:
+            text = str(cells[index]).strip() if index < len(cells) else ""
+            if not text:
+                continue
+            if index or not text.isdecimal():
+                filled.add(index)
+            elif text in next_numbers:
+                next_numbers = (str(int(text) + 1),)
+            else:
+                counts_rows = False
+    if not (counts_rows or 0 in filled or earlier_rules):
+        filled.add(0)
+        findings.added_columns.add(UNNAMED_FIRST)
+        findings.is_changed = True
     return frozenset(filled)
 
 

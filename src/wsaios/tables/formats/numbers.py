@@ -32,6 +32,21 @@ def is_number(text: str) -> bool:
     return bool(_WITH_POINT.fullmatch(text.strip()) or _WITH_COMMA.fullmatch(text.strip()))
 
 
+def is_ambiguous(text: str) -> bool:
+    """Return whether the text is one number with a decimal point and another with a decimal comma, as ``1.250`` is."""
+    number = text.strip()
+    return ("." in number or "," in number) and bool(_WITH_POINT.fullmatch(number) and _WITH_COMMA.fullmatch(number))
+
+
+def shown_decimal_comma(rows: Iterable[Iterable[str]]) -> bool | None:
+    """Return whether the first number that fits only one decimal mark has a comma; None if there is no such number."""
+    for cells in rows:
+        for cell in cells:
+            if ("." in cell or "," in cell) and is_number(cell) and not is_ambiguous(cell):
+                return not _WITH_POINT.fullmatch(cell.strip())
+    return None
+
+
 def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: Findings) -> bool:
     """Decide from a sample of rows whether the comma is the decimal mark, and note a decision that may be wrong."""
     commas = []
@@ -55,8 +70,8 @@ def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: 
     if points:
         is_comma = False
     elif delimiter == ";":
-        # Spreadsheets write semicolons where the comma is the decimal mark, and fractions rarely end in 0.
-        is_comma = bool(commas) or any("," in cell or cell.endswith("0") for cell in unclear)
+        # Spreadsheets write semicolons where the comma is the decimal mark.
+        is_comma = bool(commas) or any("," in cell for cell in unclear)
     else:
         # A cell such as 1,2 may be a list, so it must not turn the 1.125 of another column into 1125.
         is_comma = bool(commas) and with_unclear_points <= with_commas

@@ -18,11 +18,12 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         number: counts data rows from 1.
         line: the 1-based line on which it starts, or 0 if none.
-        extra: why the row is probably not meant as data, as a key of `EXTRA_ROWS`; otherwise "".
+        extra: why the row is probably not meant as data, as a key of `EXTRA_ROWS` or `CERTAIN_HEADER`; otherwise "".
         failure: why a wanted value could not be read, so that the row must not be sent; otherwise "".
-        file: the name of its file, if the input has several.
+        file: the name of its file or sheet, if the input has several.
         is_partial: whether its text lacks a part of its document.
         is_recognised: whether some of its text comes from OCR.
+        shown: the texts that a prompt gets in place of some `values`, such as ``7.5%`` for 0.075; None if none.
     """
 
     number: int
@@ -33,6 +34,18 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     file: str = ""
     is_partial: bool = False
     is_recognised: bool = False
+    shown: dict[str, str] | None = None
+
+    def as_shown(self) -> "Row":
+        """Return the row with the values that a prompt gets."""
+        return msgspec.structs.replace(self, values=self.values | self.shown, shown=None) if self.shown else self
+
+    def in_part(self, number: int, column: str, part: str, file: str) -> "Row":
+        """Return it as a row of several files or sheets, with the name of its `part` in a new first `column`."""
+        values = self.values
+        if column in values:
+            values = {(f"input_{name}" if name == column else name): cell for name, cell in values.items()}
+        return msgspec.structs.replace(self, number=number, values={column: part, **values}, file=file)
 
     @property
     def place(self) -> str:
@@ -51,11 +64,11 @@ class Findings:
             results are never matched with other rows than their own. Do not rename them.
         is_changed: whether the rows differ from those that `Table.earlier_rules` gives.
         prompt_warnings: by row number, whether a row's prompt is blank, incomplete, partial or from OCR.
-        first_blank: the place of the first row whose prompt is blank, if there is one.
+        ambiguities: by topic, why a batch or a workflow refuses the table until an option says how to read it.
+        added_columns: the columns that only identify the rows. A function gets them only if it names them.
         guessed_encoding: the encoding and a sample of the text in it, if the encoding was guessed.
         failed_rows: the numbers of the rows that fail without being sent.
         local_dates: whether a wanted column has dates in an East Asian format.
-        changed_numbers: by wanted column, what a workbook shows there that the values lack, such as percentages.
         widened_columns: the wanted columns that pandas may have turned from integers into floats, for their gaps.
         sheet, sheets: the sheet of a workbook that was read, and the names of all.
     """
@@ -65,11 +78,11 @@ class Findings:
         self.adjusted: set[str] = set()
         self.is_changed = False
         self.prompt_warnings: dict[int, str] = {}
-        self.first_blank = ""
+        self.ambiguities: dict[str, str] = {}
+        self.added_columns: set[str] = set()
         self.guessed_encoding: tuple[str, str] | None = None
         self.failed_rows: set[int] = set()
         self.local_dates = False
-        self.changed_numbers: dict[str, str] = {}
         self.widened_columns: list[str] = []
         self.sheet: str | None = None
         self.sheets: list[str] = []
@@ -80,7 +93,8 @@ class Findings:
         self.adjusted |= other.adjusted
         self.is_changed |= other.is_changed
         self.local_dates = other.local_dates
-        self.changed_numbers |= other.changed_numbers
+        self.ambiguities |= other.ambiguities
+        self.added_columns |= other.added_columns
         self.sheet = other.sheet
         self.sheets = other.sheets
 

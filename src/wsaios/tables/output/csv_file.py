@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.reports.views import amount
+from wsaios.tables.formats.numbers import is_number
 from wsaios.tables.formula_escape import FORMULA, is_escaped
 from wsaios.tables.output.table import Table, json_text
 
-_SIGNED_NUMBER: Final = re.compile(r"[-+][0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _CHANGED_AS_NUMBER: Final = re.compile(r"0[0-9]+|[0-9]{16,}")
 _WARNINGS: Final = {
     "formula": "put an apostrophe before {} that a spreadsheet would read as a formula",
@@ -60,7 +60,7 @@ def _cell(value: object, column: str, counts: Counter[str], *, once: bool) -> st
         return text
     # Labels and the values of a CSV input are strings, and an apostrophe would spoil those that are numbers.
     # In the input, a plus sign usually starts a phone number, from which a spreadsheet would drop it.
-    if _SIGNED_NUMBER.fullmatch(text) and (column == "result" or text.startswith("-")):
+    if text.startswith(("-", "+") if column == "result" else "-") and is_number(text):
         return text
     counts["formula"] += 1
     return f"'{text}"

@@ -67,7 +67,7 @@ def test_exports_and_comparisons_in_the_folder_are_not_read_as_input(command):
         command("batch", "export", batch, "--keep-columns", "--out", f"in/{name}")
         command("batch", "export", batch, "--keep-columns", "--readable", "--out", f"in/readable-{name}")
     command("compare", "in", *ASK, "--prompt", "Not {text}", "--out", "in/both.csv")
-    assert sorted(read("in/both.csv", "source_file")) == [("1.csv",), *[("2.csv",)] * 3]
+    assert sorted(read("in/both.csv", "source_file")) == [("1.csv",), *[("2.csv",)] * 2]
     assert command("batch", "run", "in", *ASK, "--out", "out.csv", "--json")["id"] == batch
 
 
@@ -78,8 +78,8 @@ def test_an_id_that_two_files_have_is_reported_with_their_names(command):
 
 
 def test_tables_say_which_file_a_row_came_from_and_skipped_rows_renumber_no_others(command, provider):
-    assert "--skip headers" in command("batch", "run", "in/*.csv", *ASK, "--dry-run")
-    words = (*ASK, "--skip", "headers", "--out", "out.csv")
+    assert "skipped 1 row (part of a header)" in command("batch", "run", "in/*.csv", *ASK, "--dry-run")
+    words = (*ASK, "--out", "out.csv")
     batch = command("batch", "run", "in/1.csv", "in/2.csv", *words, "--json")["id"]
     expected = [("1", "A", "1.csv"), ("2", "B", "2.csv"), ("4", "C", "2.csv")]
     assert read("out.csv", "id", "result", "source_file") == expected

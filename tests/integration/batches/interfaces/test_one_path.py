@@ -36,7 +36,6 @@ NOTES = [
     "tickets.xlsx: read the sheet 'Tickets', not 'Read me'",
     "tickets.xlsx: skipped the title 'Tickets of March'; line 3 is the header",
     "tickets.xlsx: read the columns 'Text ' as 'text'",
-    "tickets.xlsx: a row has no text for its prompt, first in row 6, line 9",
 ]
 GRADES = [
     "labels: food 3, wait 1",
@@ -123,7 +122,7 @@ class ClientMap(MapFunction):
 class Upload:
     def __init__(self, request, options):
         self.http = request.getfixturevalue("server").http
-        self.form = {name: options[name] for name in ("prompt", "limit", "sample", "expect")} | {
+        self.form = {name: options[name] for name in ("prompt", "limit", "sample", "expect", "include")} | {
             "handler": f"model/{options['model']}",
             "id": options["id_column"],
             "options": json.dumps({"labels": options["labels"], "reuse": True}),
@@ -173,7 +172,7 @@ def options(provider, tmp_path, monkeypatch):
         sheet.append(row)
     book.save(FILE)
     asked = {"model": "chat", "prompt": unique + ": {text}", "labels": ["food", "wait"]}
-    return asked | {"id_column": "key", "limit": 6, "sample": 5, "expect": "kind"}
+    return asked | {"id_column": "key", "limit": 6, "sample": 5, "expect": "kind", "include": "blank"}
 
 
 @pytest.mark.parametrize("kind", [Command, CommandOnService, MapFunction, SchedulerMap, ClientMap, Upload])

@@ -78,30 +78,30 @@ def test_two_questions_keep_every_respondent_and_ask_only_about_answers(run, pro
     assert "labels: speed 2, docs 1\nskipped: 3 blank rows, kept with an empty result" in printed
 
 
-def test_apostrophes_do_not_pile_up_in_csv_and_those_in_a_prompt_are_announced(run, provider):
-    pd.DataFrame({"id": ["@a", "b"], "like": ["speed", "it's 'ok'"], "-dislike": ["-", "=1"]}).to_csv(
-        "in.csv", index=False
-    )
-    note = "a text has an apostrophe before =, +, - or @, first in row 1, line 2"
-    assert note not in run("--keep-columns", "--into", "first", out="one.csv")
-    assert note not in run("--keep-columns", "--into", "second", source="one.csv", out="two.csv")
+def test_apostrophes_do_not_pile_up_in_csv_and_reach_no_prompt(run, provider):
+    pd.DataFrame({"id": ["@a", "b"], "like": ["-speed", "'Tis"], "-dislike": ["-", "=1"]}).to_csv("in.csv", index=False)
+    run("--keep-columns", "--into", "first", out="one.csv")
+    run("--keep-columns", "--into", "second", source="one.csv", out="two.csv")
     columns = read("two.csv")
     assert (columns["id"], columns["'-dislike"]) == (["'@a", "b"], ["'-", "'=1"])
-    assert note in run("--dry-run", prompt="Topic of: {'-dislike}", source="two.csv")
-
-    run("--keep-columns", source="one.csv", out="plain.csv")
-    assert read("plain.csv")["''-dislike"] == ["''-", "''=1"]  # without --into, the escape can be undone exactly
-
-    run("--keep-columns", "--into", "first", out="one.xlsx")
-    assert note not in run("--dry-run", prompt="{-dislike}", source="one.xlsx")
-    assert len(provider.requests) == 2
+    run("--keep-columns", source="two.csv", out="plain.csv")
+    assert read("plain.csv")["like"] == ["'-speed", "'Tis"]
+    run(source="plain.csv")
+    assert sorted(prompt.split()[0] for prompt in provider.prompts) == ["'Tis", "-speed"]
 
 
-def test_blank_rows_are_announced_and_counted_apart_and_skipping_them_later_is_free(run, provider):
-    note = "3 rows have no text for their prompts, first in row 1, line 2"
-    assert note in run("--dry-run")
-    printed = run("--limit", "5", "--skip", "headers")
-    assert "to leave such rows out, add --skip blank,headers" in printed
+@pytest.mark.parametrize("kind", WRITERS)
+def test_blank_rows_keep_their_place_without_a_call_also_in_an_export(run, command, provider, kind):
+    WRITERS[kind](SURVEY, f"survey.{kind}")
+    summary = run("--json", source=f"survey.{kind}")
+    assert read("out.csv") == {"id": list("123456"), "result": LIKED}
+    assert (summary["rows"], summary["failed"], summary["skipped_blank"], len(provider.requests)) == (3, 0, 3, 3)
+    command("batch", "export", summary["id"], "--out", "export.csv")
+    assert (read("export.csv")["row"], read("export.csv")["result"]) == (list("123456"), LIKED)
+
+
+def test_included_blank_rows_are_counted_apart_and_skipping_them_later_is_free(run, provider):
+    printed = run("--limit", "5", "--include", "blank")
     assert "labels: docs 3, speed 2\nwithout the blank rows: speed 2, docs 1" in printed
     summary = run("--limit", "5", *SKIP, "--json")
     assert (summary["rows"], summary["skipped_blank"], summary["labels"]) == (3, 2, {"speed": 2, "docs": 1})
@@ -169,7 +169,13 @@ def test_a_row_with_one_filled_placeholder_or_a_conversation_is_not_blank(provid
 
 
 def test_the_option_is_refused_where_it_leaves_no_rows_or_there_is_no_prompt(run, provider):
-    assert "no row has text for its prompt, so --skip blank leaves nothing" in run(*SKIP, "--limit", "1", status=2)
+    assert "no row has text for its prompt; to send blank rows, use --include blank" in run("--limit", "1", status=2)
+    assert "blank is also in --skip" in run(*SKIP, "--include", "blank", status=2)
+    assert "must be blank, headers or hidden" in run("--include", "blanks", status=2)
+    with pytest.raises(InvalidInput, match="include: blank applies only to a model's prompts"):
+        wsaios.map(SURVEY, handler=lambda like: like, include="blank")
+    with pytest.raises(InputError, match="already appears"):
+        wsaios.map(SURVEY.assign(person=list("abadef")), **OPTIONS, id="person")
     with pytest.raises(InvalidInput, match="applies only to a model's prompts"):
         wsaios.map(SURVEY, handler=lambda like: like, skip="blank")
     with pytest.raises(InvalidInput, match="applies only to a file, except for the value blank"):
@@ -210,23 +216,27 @@ def test_an_upload_skips_blank_rows_or_counts_them_apart(server, provider):
         files = {"file": ("in.csv", Path("in.csv").read_bytes())}
         accepted = server.http.post("/batches/upload", files=files, data=form).raise_for_status().json()
         assert server.http.get(f"/batches/{accepted['id']}", params={"wait": 50}).json()["finished"]
-        return f"/batches/{accepted['id']}", accepted["notes"]
+        return f"/batches/{accepted['id']}", accepted.get("notes")
 
     path, notes = upload(skip="blank")
     assert notes == ["in.csv: skipped 3 rows (no text for the prompt), first in row 1, line 2"]
     assert [row["input_row"] for row in server.http.get(f"{path}/results").json()["items"]] == [2, 4, 5]
     assert [json.loads(line)["row"] for line in server.http.get(f"{path}/download").text.splitlines()] == [2, 4, 5]
     assert len(provider.requests) == 3
-    path, notes = upload()
-    assert notes[0].endswith("add skip=blank")
+    path, notes = upload(id="person")
+    rows = map(json.loads, server.http.get(f"{path}/download?keep_columns=true").text.splitlines())
+    kept = [(row["input_id"], row["result"] or "", row["dislike"]) for row in rows]
+    assert kept == list(zip(PEOPLE, LIKED, DISLIKES, strict=True))
+    assert len(provider.requests) == 6
+    path, notes = upload(include="blank")
     summary = server.http.get(f"{path}/summary").json()
     assert (summary["labels_without_blank"], summary["blank_rows"]) == ({"speed": 2, "docs": 1}, 3)
 
 
 def test_into_writes_a_finished_batch_again_and_keeps_the_names_of_the_input(run, provider):
     SURVEY.assign(id=list("uvwxyz"), result="+1").to_csv("in.csv", index=False)
-    first = run("--keep-columns", "--json")
-    second = run("--keep-columns", "--into", "likes", "--json")
+    first = run("--include", "blank", "--keep-columns", "--json")
+    second = run("--include", "blank", "--keep-columns", "--into", "likes", "--json")
     columns = read("out.csv")
     assert list(columns) == ["id", "likes", "likes_prompt_warning", "person", "like", "dislike", "result"]
     assert (columns["id"], second["id"], len(provider.requests)) == (list("uvwxyz"), first["id"], 6)
@@ -350,7 +360,7 @@ def test_map_compare_and_uploads_take_a_blank_column(server):
 
 
 def test_the_advice_about_further_headers_keeps_the_blank_column(run):
-    Path("in.csv").write_bytes(Path("in.csv").read_bytes() * 2)
+    Path("in.csv").write_text("like\nspeed\nlike\n")
     assert "add --skip headers,blank:like" in run("--skip", "blank:like", "--dry-run")
 
 
@@ -446,7 +456,7 @@ def test_a_batch_that_another_input_uses_is_not_deleted(run, provider):
     assert "would delete nothing" in run("--delete-earlier", "--dry-run")
     assert f"kept {first}, which another input also uses" in run("--delete-earlier")
     run(source="copy.csv", out="other.csv")
-    assert len(provider.requests) == 6
+    assert len(provider.requests) == 3
 
 
 def test_the_last_of_several_skips_counts_with_a_warning(run, provider):

@@ -116,7 +116,7 @@ def cutting(service):
 
 async def test_blank_and_cut_prompts_are_marked_and_counted(service, cutting):
     Path("in.jsonl").write_text("\n".join(map(json.dumps, cutting)))
-    summary = await run(service, "in.jsonl", "r.csv")
+    summary = await run(service, "in.jsonl", "r.csv", include="blank")
     assert [row[-1] for row in read_back(Path("r.csv"))] == ["prompt_warning", "", "blank", "cut"]
     assert summary.prompt_warnings == {"blank": 1, "cut": 1}
     async with Scheduler("sqlite:///work.db") as scheduler:
@@ -128,9 +128,13 @@ async def test_blank_and_cut_prompts_are_marked_and_counted(service, cutting):
 @pytest.mark.parametrize("again", [{}, {"cache": True, "reuse": False}], ids=["reused", "cached"])
 def test_a_quiet_map_warns_and_an_answer_keeps_its_mark(service, cutting, capsys, again):
     for rows in (cutting, [*cutting, {"text": "more"}]):
-        assert [row["prompt_warning"] for row in mapped(service, rows, **again)[:3]] == [None, "blank", "cut"]
+        assert [row["prompt_warning"] for row in mapped(service, rows, include="blank", **again)[:3]] == [
+            None,
+            "blank",
+            "cut",
+        ]
         said = capsys.readouterr().err
-        assert ("first in row 2" in said, "cut prompts" in said, "succeeded" in said) == (True, True, False)
+        assert ("blank prompts" in said, "cut prompts" in said, "succeeded" in said) == (True, True, False)
     assert len(service.requests) == 4
 
 

@@ -16,6 +16,7 @@ from tests.integration.batches.interfaces.stored_texts import TAB, as_release, l
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.cli.workflow.files import limits
+from wsaios.tables.source import Source
 from wsaios.tables.table import Table
 
 ASK = {"id": "ask", "model": "chat", "foreach": "input.tickets", "prompt": "on {text}"}
@@ -291,8 +292,8 @@ def test_a_row_with_text_for_one_of_two_steps_is_not_blank(service):
 def test_a_column_that_is_often_empty_is_noted_unless_the_step_has_a_condition(service, step, is_noted):
     Path("tickets.csv").write_text(SURVEY, encoding="utf-8")
     define(step)
-    assert ("'comment' is empty in 2 of the 4 rows to be sent" in run(*READ)) == is_noted
-    assert len(service.prompts) == 4
+    assert ("'comment' is empty in 1 of the 3 rows to be sent" in run(*READ)) == is_noted
+    assert len(service.prompts) == 3
 
 
 @pytest.mark.parametrize(
@@ -310,6 +311,64 @@ def test_skipping_blank_rows_is_refused_if_it_cannot_work(service, step, skip, r
     assert not service.prompts
 
 
+@pytest.mark.parametrize("prompt", ["c {comment}", "c ${item.comment}"])
+def test_a_step_skips_the_rows_that_are_blank_for_its_own_prompt(service, prompt):
+    Path("tickets.csv").write_text(SURVEY, encoding="utf-8")
+    define(ASK | {"prompt": prompt}, ASK | {"id": "more", "prompt": "n {stars}"})
+    run(*READ, "--out", "out.jsonl")
+    assert [row["answer"] for row in rows_in("out.jsonl")] == ["C GOOD", None, "C LATE", None]
+    assert sorted(service.prompts) == ["c good", "c late", "n 3", "n 5"]
+    run(*READ, "--include", "blank", "--fresh")
+    assert len(service.prompts) == 4 + 8
+
+
+def test_a_row_is_not_blank_for_a_prompt_that_reads_another_step_by_its_index(service):
+    Path("tickets.csv").write_text("stars,comment\n3,\n")
+    more = ASK | {"id": "more", "prompt": "${steps.ask.result[index]}: {comment}"}
+    define(ASK | {"prompt": "n {stars}"}, more | {"depends_on": ["ask"]})
+    run(*READ)
+    assert sorted(service.prompts) == ["N 3: ", "n 3"]
+
+
+def save_rates(*, hides_last=False):
+    book = openpyxl.Workbook()
+    for row in (["text", "margin"], [0.075, 0.5], [0.25, 0.5]):
+        book.active.append(row)
+    for cell in (*book.active[2], *book.active[3]):
+        cell.number_format = "0.0%"
+    book.active.row_dimensions[3].hidden = hides_last
+    book.save("tickets.xlsx")
+    return ("flow.json", "--input-file", "tickets=tickets.xlsx")
+
+
+def test_prompts_get_the_formats_of_the_numbers_that_nothing_computes_with(service):
+    define(ASK | {"prompt": "{text} ${item.text} ${item.margin > 0.3}"}, output="${steps.ask.result}")
+    command = save_rates(hides_last=True)
+    assert "--include hidden" in run(*command, status=2)
+    run(*command, "--skip", "hidden")
+    assert service.prompts == ["7.5% 7.5% true"]
+
+
+@pytest.mark.parametrize("hides_last", [False, True])
+def test_a_paused_run_of_the_earlier_rules_continues_with_its_own_rows(service, monkeypatch, hides_last):
+    Path("wsaios.toml").write_text(Path("wsaios.toml").read_text() + "price = { input = 1000, output = 1000 }\n")
+    define(
+        ASK | {"max_parallel": 1, "prompt": None, "args": {"prompt": "on ${item.text}"}}, output="${steps.ask.result}"
+    )
+    command = save_rates(hides_last=hides_last)
+    with monkeypatch.context() as patch:
+        patch.setattr(Source, "earlier_rules", True)
+        run(*command, "--max-cost", "0.000001", status=75)
+    assert "resuming unfinished" in run(*command, "--max-cost", "100")
+    assert sorted(service.prompts) == ["on 0.075", "on 0.25"]
+
+
+def test_a_declared_number_with_two_readings_is_refused(service):
+    Path("tickets.csv").write_text("text;price\na;1.250\n")
+    define(declaration={"type": "array", "items": {"properties": {"price": {"type": "number"}}}})
+    assert "for 1250.0, add --decimal ','" in run(*READ, status=2)
+
+
 def test_a_percentage_in_a_prompt_and_a_column_in_the_system_message_are_named(service):
     book = openpyxl.Workbook()
     book.active.append(["text", "margin", "language"])
@@ -318,8 +377,7 @@ def test_a_percentage_in_a_prompt_and_a_column_in_the_system_message_are_named(s
     book.save("tickets.xlsx")
     define(ASK)
     printed = run("flow.json", "--input-file", "tickets=tickets.xlsx")
-    assert "'text' has percentages" in printed
-    assert "'margin' has" not in printed
+    assert "the prompts get 'text' as plain numbers" in printed
     assert service.prompts == ["on 0.075"]
 
 

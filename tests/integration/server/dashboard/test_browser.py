@@ -695,6 +695,26 @@ def test_rows_without_a_comment_are_left_out_as_the_note_advises(page, key, tmp_
     expect(page.locator("#first-prompts section")).to_have_count(1)
 
 
+@pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+def test_the_form_can_answer_each_refusal_of_a_workbook(page, key, tmp_path, chinese):
+    book = openpyxl.Workbook()
+    for sheet in (book.active, book.create_sheet("More")):
+        for row in (["n", "review"], [1, "shown"], [2, "private"]):
+            sheet.append(row)
+        sheet.row_dimensions[3].hidden = True
+    book.save(tmp_path / "in.xlsx")
+    t = open_form(page, key, chinese=chinese)
+    page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "in.xlsx")
+    page.locator("[name=prompt]").fill("{review}")
+    expect(page.locator("main")).to_contain_text(f"{t('Sheet')}: {t('All with the needed columns')}”")
+    expect(page.locator("main .original")).to_have_count(0)
+    page.get_by_label(t("Sheet"), exact=True).select_option("*")
+    expect(page.locator("main")).to_contain_text(f"{t('Treat as data')}: {t('Hidden rows')}”")
+    expect(page.locator("main .original")).to_have_count(0)
+    page.get_by_label(t("Treat as data")).select_option("hidden")
+    expect(page.locator("#first-prompts")).to_contain_text("private")
+
+
 def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path):
     (tmp_path / "in.csv").write_bytes("prompt\nGrüße\n".encode("cp1252") + b"\x81\n")
     open_form(page, key)

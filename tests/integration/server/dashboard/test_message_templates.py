@@ -15,7 +15,7 @@ PHRASE_END = r"[;:] |\n|\(s\)|[()|]|\{[^{}]*\}|(?<!\w)'[^']*'"
 # The dashboard gives this reason itself when it cancels a run.
 OWN_REASON = "the step {0} was rejected"
 # Earlier releases stored these in tasks' histories and batches' notes.
-EARLIER_TEXTS = ("its owner died while it ran", "it is sent all the same", "they are sent and counted all the same")
+EARLIER_TEXTS = ("its owner died while it ran", "it is sent all the same")
 
 
 @functools.cache

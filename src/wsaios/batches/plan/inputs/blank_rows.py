@@ -1,7 +1,7 @@
-"""Find the rows whose prompts have no text, and either leave them out or say how many are sent."""
+"""Find the rows whose prompts have no text, so that no model is asked about them."""
 
-from collections import Counter
-from collections.abc import Callable, Container, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -29,81 +29,114 @@ _OFTEN: Final = 0.1
 """A placeholder gets a note if it is empty in this share of the rows that are sent."""
 
 
-def skip_blank_rows(
-    request: BatchRequest, table: InputTable, intake: RowSelection, progress: ReadingProgress, further: Container[int]
-) -> None:
-    """Leave the blank rows out of the table if the option `skip` says so, together with the `further` ones.
+class BlankSearch:
+    """Leaves a table's blank rows out with a note. Call either `leave_out` or `check_others`, once.
 
-    `limit` also counts the blank rows, so that adding the option brings no other rows into the batch.
+    `limit` also counts the blank rows, so that leaving them out brings no other rows into the batch. Both methods raise
+    `InputError` if all rows are blank, or the id of one cannot be used.
+    """
+
+    def __init__(
+        self,
+        table: InputTable,
+        intake: RowSelection,
+        is_skipped: Callable[[Row], bool],
+        empty_counts: Counter[str] | None = None,
+    ) -> None:
+        """`empty_counts` is where `is_skipped` counts the empty placeholders of the other rows, if it does."""
+        self._table = table
+        self._intake = intake
+        self._is_skipped = is_skipped
+        self._empty_counts = Counter[str]() if empty_counts is None else empty_counts
+        self._has_text = bytearray()
+        self._first_place = ""
+
+    def leave_out(self, progress: ReadingProgress) -> None:
+        """Find the blank rows in a pass of their own."""
+        deque(self._marked(islice(self._table.reported_rows(progress), self._intake.limit)), maxlen=0)
+        if self._first_place:
+            _check_ids(self._table, self._intake)
+        self._finish()
+
+    def check_others(self, progress: ReadingProgress) -> int:
+        """Find them in the pass that checks the other rows, and return the number of those. Raises as `check`."""
+        findings = self._table.findings
+        check(lambda: self._marked(self._table.reported_rows(progress)), self._intake, findings)
+        blank = self._finish()
+        findings.failed_rows.difference_update(blank or ())
+        return blank.count_others()
+
+    def _marked(self, rows: Iterable[Row]) -> Iterator[Row]:
+        """Yield the rows. A blank one has a `failure`, so that only its id is checked."""
+        self._has_text = has_text = bytearray()
+        self._empty_counts.clear()
+        is_skipped = self._is_skipped
+        for row in rows:
+            if is_skipped(row):
+                has_text.append(0)
+                self._first_place = self._first_place or row.place
+                yield replace(row, failure=BLANK)
+            else:
+                has_text.append(1)
+                yield row
+
+    def _finish(self) -> BlankRows:
+        table = self._table
+        if blank := BlankRows(bytes(self._has_text), self._intake.limit):
+            column = table.options.blank_column
+            _require_other_rows(blank, column, self._intake)
+            table.blank = blank
+            table.findings.is_changed |= BLANK not in table.options.skipped
+            lack = f"no text in {column!r}" if column else "no text for the prompt"
+            note = f"skipped {amount(len(blank), 'row')} ({lack}), first in {self._first_place}"
+            table.findings.add(BLANK_PROMPT, note)
+        note_often_empty(table, self._empty_counts, blank.count_others())
+        return blank
+
+
+def blank_search(
+    request: BatchRequest, table: InputTable, intake: RowSelection, further: Collection[int]
+) -> BlankSearch | None:
+    """Return the search for a batch's blank rows, which include the `further` ones; None if it sends every row.
 
     Raises:
-        InvalidInput: the rows have no prompts, or the column in ``blank:COLUMN`` is not a placeholder.
-        InputError: all rows are blank, or the id of one cannot be used.
+        InvalidInput: an option names blank rows that cannot exist, or ``blank:COLUMN`` names no placeholder.
     """
-    if BLANK not in table.options.skipped:
-        return
-    if request.model is None:
-        raise no_effect("skip", f"blank applies only to a model's prompts, and {request.callee} is not a model")
     prompts = intake.prompts or Prompts(EMBEDDING_MODEL)  # a built-in model may get its rows unchanged
-    if prompts.lines is not None:
-        raise no_effect("skip", "blank does not apply to a file in the OpenAI Batch format, which has whole requests")
+    is_asked = BLANK in table.options.skipped
+    given = "skip" if is_asked else ""
+    if BLANK in table.options.included:
+        given = "include"
+    if given and request.model is None:
+        raise no_effect(given, f"blank applies only to a model's prompts, and {request.callee} is not a model")
+    if given and prompts.lines is not None:
+        raise no_effect(given, "blank does not apply to a file in the OpenAI Batch format, which has whole requests")
+    # A document without text fails its row.
+    has_prompts = request.model is not None and prompts.lines is None and table.kind != "documents"
+    if not is_asked and (given or table.earlier_rules or not has_prompts):
+        return None
     placeholders = [] if prompts.template is None else list(dict.fromkeys(prompts.template.columns))
     column = deciding_placeholder(table.options.blank_column, placeholders)
+    counts_empty = is_asked and len(placeholders) > 1
     empty_counts = Counter[str]()
+    main = placeholders[0] if placeholders else prompts.kind.input_name
+    main = dict(intake.mapping.pairs).get(main, main)
 
     def is_skipped(row: Row) -> bool:
-        if row.number in further:
+        if further and row.number in further:
             return True
         if column:
             return bool(empty_placeholders(row, [column], intake))
-        if _is_blank(row, prompts, intake, request.attach):
+        # For most rows, the first character of the first cell decides.
+        cell = row.values.get(main)
+        has_text = cell[:1].isalnum() if isinstance(cell, str) else isinstance(cell, int | float)
+        if not has_text and is_blank(cell) and _is_blank(row, prompts, intake, request.attach):
             return True
-        if len(placeholders) > 1:
+        if counts_empty:
             empty_counts.update(empty_placeholders(row, placeholders, intake))
         return False
 
-    sent_rows = leave_out_rows(table, intake, progress, is_skipped, column)
-    note_often_empty(table, empty_counts, sent_rows)
-
-
-def leave_out_rows(
-    table: InputTable, intake: RowSelection, progress: ReadingProgress, is_skipped: Callable[[Row], bool], column: str
-) -> int:
-    """Leave the blank rows out of the table with a note, and return how many rows remain.
-
-    `column` is the placeholder that alone makes a row blank, if there is one.
-
-    Raises:
-        InputError: all rows are blank, or the id of one cannot be used.
-    """
-    has_text = bytearray()
-    first_place = ""
-    for row in islice(table.reported_rows(progress), intake.limit):
-        is_kept = not is_skipped(row)
-        has_text.append(is_kept)
-        if not is_kept and not first_place:
-            first_place = row.place
-    if blank := BlankRows(bytes(has_text), intake.limit):
-        _require_other_rows(blank, column, intake)
-        _check_ids(table, intake)
-        table.blank = blank
-        lack = f"no text in {column!r}" if column else "no text for the prompt"
-        table.findings.add(BLANK_PROMPT, f"skipped {amount(len(blank), 'row')} ({lack}), first in {first_place}")
-    return blank.count_others()
-
-
-def note_sent_blank_rows(table: InputTable) -> None:
-    """Note how many blank rows the batch sends, once all its rows have been checked."""
-    findings = table.findings
-    if not findings.first_blank:
-        return
-    count = sum(warning == BLANK_PROMPT for warning in findings.prompt_warnings.values())
-    if count == 1:
-        problem = f"a row has no text for its prompt, first in {findings.first_blank}; it is sent anyway"
-    else:
-        problem = f"{count:,} rows have no text for their prompts, first in {findings.first_blank}"
-        problem += "; they are sent and counted anyway"
-    findings.add(BLANK_PROMPT, f"{problem}; to leave such rows out, add " + skip_option(*table.options.skipped, BLANK))
+    return BlankSearch(table, intake, is_skipped, empty_counts)
 
 
 def deciding_placeholder(column: str, placeholders: Sequence[str]) -> str:
@@ -131,13 +164,14 @@ def note_often_empty(table: InputTable, empty_counts: Counter[str], sent_rows: i
 
 
 def _require_other_rows(blank: BlankRows, column: str, intake: RowSelection) -> None:
-    if blank.others:
+    if blank.count_others():
         return
     if column:
         reason = f"no row has text in {column!r}, so " + skip_option(f"{BLANK}:{column}")
+        reason += " leaves nothing to ask about"
     else:
-        reason = "no row has text for its prompt, so " + skip_option(BLANK)
-    reason += " leaves nothing to ask about; check that the prompt names the right column"
+        reason = "no row has text for its prompt; to send blank rows, use " + option("include", BLANK)
+    reason += "; check that the prompt names the right column"
     if len(blank) == intake.limit:
         reason += ", or raise " + option("limit")
     raise InputError(intake.source, "", reason)

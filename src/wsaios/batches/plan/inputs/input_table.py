@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.batches.plan.calling.callee import Callee
-from wsaios.batches.plan.inputs.blank_rows import note_sent_blank_rows, skip_blank_rows
+from wsaios.batches.plan.inputs.blank_rows import blank_search
 from wsaios.batches.plan.inputs.braces import check_braces
 from wsaios.batches.plan.inputs.built_in_warnings import long_passage_warning
 from wsaios.batches.plan.inputs.documents import DocumentAttachments, document_use
@@ -44,6 +44,7 @@ from wsaios.kernel.tasks.task import MODEL
 from wsaios.tables.files.documents import DocumentTable
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.texts import find_nothing
+from wsaios.tables.formats.extra_rows import ROW_COLUMN, RowsRenumbered
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.output.nested import Part
 from wsaios.tables.progress import ReadingProgress
@@ -75,7 +76,33 @@ class CheckedRows(NamedTuple):
     split: StoredSplit | None
 
 
-def open_input(callee: Callee, file: Source, folder: Path, given: Supplied) -> OpenedInput:
+def read_input(
+    callee: Callee,
+    file: Source,
+    folder: Path,
+    given: Supplied,
+    progress: ReadingProgress,
+    on_note: Callable[[str], None],
+) -> tuple[OpenedInput, CheckedRows]:
+    """Open the input and check its rows. If a header row is left out, start again with the rows' numbers as ids."""
+    opened = _open_input(callee, file, folder, given)
+    opened.table.keeps_numbers = opened.request.id_column is None
+    notes: list[str] = []
+    try:
+        return opened, _check_rows(callee, opened, given, progress, notes.append)
+    except RowsRenumbered:
+        notes.clear()
+        numbered = callee._replace(request=msgspec.structs.replace(callee.request, id_column=ROW_COLUMN))
+        opened = _open_input(numbered, file, folder, given)
+        opened.table.findings.added_columns.add(ROW_COLUMN)
+        return opened, _check_rows(callee, opened, given, progress, notes.append)
+    finally:
+        opened.table.keeps_numbers = False  # a header row after the limit changes no id
+        for note in notes:
+            on_note(note)
+
+
+def _open_input(callee: Callee, file: Source, folder: Path, given: Supplied) -> OpenedInput:
     """Open the input as a table of the columns that the handlers need."""
     request = callee.request
     prompts = callee.prompts
@@ -100,7 +127,7 @@ def open_input(callee: Callee, file: Source, folder: Path, given: Supplied) -> O
     return OpenedInput(request, file, table, mapping, then_prompts, attachments)
 
 
-def check_rows(
+def _check_rows(
     callee: Callee, opened: OpenedInput, given: Supplied, progress: ReadingProgress, on_note: Callable[[str], None]
 ) -> CheckedRows:
     """Read the whole input, draw its sample and check each row. The table's notes are shown also if it is refused."""
@@ -113,17 +140,24 @@ def check_rows(
         intake, splitter = with_splitter(request, _selection(callee, opened), models, schema)
         verbatim = plan_verbatim(request, intake, schema)
         _load(request, table, progress, given)
-        table.note_changed_numbers(_prompt_columns(callee.prompts, opened))
+        table.refuse_ambiguous()
+        table.set_prompt_columns(_prompt_columns(callee.prompts, opened))
         with advising_whole_file(request, file, table, on_note, is_named=given.rows is None and given.registry is None):
             trial = None
+            search = blank_search(request, table, intake, given.blank_elsewhere) if file.size_bytes else None
+            # Only rows with text are sampled, graded or recognised. Otherwise one pass is enough.
+            if search is not None and (request.grades or request.sample is not None or table.kind == "documents"):
+                search.leave_out(progress)
+                search = None
             if file.size_bytes:
-                skip_blank_rows(request, table, intake, progress, given.blank_elsewhere)
                 trial = plan_trial(
                     request, file, table, intake, schema, on_note, given.sample, progress=progress, splitter=splitter
                 )
             recognise_scans(table, intake, given)
-            rows = check(lambda: table.reported_rows(progress), intake, table.findings) if file.size_bytes else 0
-        note_sent_blank_rows(table)
+            if search is not None:
+                rows = search.check_others(progress)
+            else:
+                rows = check(lambda: table.reported_rows(progress), intake, table.findings) if file.size_bytes else 0
         checked = CheckedInput(rows, table.digest)
         split = None if splitter is None else check_parts(request, splitter, table, rows, schema, on_note)
     finally:
@@ -152,7 +186,9 @@ def _check_braces(prompts: Prompts | None, opened: OpenedInput) -> None:
 def _prompt_columns(prompts: Prompts | None, opened: OpenedInput) -> tuple[str, ...]:
     """Return the columns that go to a model in any stage. Those that only a function gets are not among them."""
     mapping = ColumnMapping() if prompts is None else opened.mapping
-    return wanted_columns(mapping, None, frozenset(), None, prompts, opened.then_prompts.values())
+    columns = wanted_columns(mapping, None, frozenset(), None, prompts, opened.then_prompts.values())
+    sends_system = prompts is not None and prompts.template is None and not mapping.pairs
+    return (*columns, "system") if sends_system else columns
 
 
 def _names_its_columns(callee: Callee) -> bool:
@@ -168,6 +204,7 @@ def _selection(callee: Callee, opened: OpenedInput) -> RowSelection:
     request = opened.request
     table = opened.table
     is_model = request.model is not None
+    cells = None if is_model else _cells(callee.handler, spreadsheet=table.kind == "xlsx")
     return RowSelection(
         opened.file.name,
         table.kind,
@@ -178,10 +215,12 @@ def _selection(callee: Callee, opened: OpenedInput) -> RowSelection:
         callee.accepted,
         callee.prompts,
         table.decimal_comma,
-        None if is_model else _cells(callee.handler, spreadsheet=table.kind == "xlsx"),
+        cells,
         opened.then_prompts,
         opened.attachments,
         callee.registry.models.config.payloads.model_bytes if is_model else None,
+        find_mark=None if cells is None else table.decimal_finder(),
+        added_columns=table.findings.added_columns,
     )
 
 

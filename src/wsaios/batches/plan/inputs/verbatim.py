@@ -65,7 +65,8 @@ def _placeholders(request: BatchRequest, intake: RowSelection) -> list[str]:
 
 
 def _sent_values(row: Row, placeholders: list[str], intake: RowSelection) -> list[object]:
-    values = [value_of(placeholder, row.values) for placeholder in placeholders]
+    shown = row.as_shown().values
+    values = [value_of(placeholder, shown) for placeholder in placeholders]
     if intake.prompts is None or intake.prompts.template is None:
         (entry,) = entries([row], intake)
         left_out = () if intake.prompts is None else _INSTRUCTIONS

@@ -65,6 +65,7 @@ class ExampleTable:
         with _reading_hint():
             self._table = source.table(reading, [*self._inputs, column], self._inputs[0])
             self._table.set_used_columns(self._inputs)
+            self._table.set_prompt_columns(self._inputs)
             self._table.load(UNREPORTED)
             first = next(iter(self._table.rows()), None)
         self._rows: list[Row] = []
@@ -103,6 +104,11 @@ class ExampleTable:
         if blank := len(self._rows) - len(examples):
             self.notes.append(f"{self._name}: skipped {amount(blank, 'example')} with a label but no text")
         return examples
+
+    @property
+    def is_changed(self) -> bool:
+        """Whether `Table.earlier_rules` may give other examples."""
+        return self._table.is_changed
 
     def warnings(self) -> Iterator[str]:
         """Yield the warnings about the table's own labels. There are none if the options name the labels."""
@@ -178,7 +184,7 @@ class ExampleTable:
         if self._column != "result":
             return row
         kept = {name: row.values[INPUT_PREFIX + name] for name in RESULT_COLUMNS if INPUT_PREFIX + name in row.values}
-        return Row(row.number, row.line, row.values | kept, file=row.file)
+        return replace(row, values=row.values | kept)
 
     def _own_labels(self) -> Counter[str]:
         """Return the labels in the table, each in its commonest spelling, with the number of their examples."""

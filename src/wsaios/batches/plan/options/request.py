@@ -47,6 +47,7 @@ from wsaios.kernel.tasks.stage import BUFFER, MAX_BUFFER, OVERFLOWS
 from wsaios.kernel.tasks.task import MAX_BATCH_SIZE, MODEL
 from wsaios.tables.files.documents import PATH_COLUMN
 from wsaios.tables.files.opening import Named, names_of, open_source
+from wsaios.tables.formats.extra_rows import BLANK
 from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.options import TableOptions
 from wsaios.tables.source import Source
@@ -176,6 +177,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
         advice = "send long texts in parts with " + option("split", ANY_VALUE)
         conflict = next((name for name in _CONFLICTS_WITH_SPLIT if getattr(self, name)), None)
         return advice if conflict is None else advice + " and without " + option(conflict)
+
+    @property
+    def keeps_blank_rows(self) -> bool:
+        """Whether a results file has the blank rows that no model is asked about."""
+        return self.sample is None and (self.keep_columns or BLANK not in self.reading.skipped)
 
     @property
     def grades(self) -> bool:
@@ -346,19 +352,22 @@ def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest
     reading = request.reading if is_input else TableOptions()
     source = given if isinstance(given, Source) else open_source(given, reading)
     label_column = LABEL_COLUMN if request.examples_column is None else request.examples_column
-    table = ExampleTable(source, reading, label_column, request, request.mapping)
-    examples = check_examples(option("examples"), table.examples())
-    labels = labels_for_examples(request.given(OPTIONS) | {"examples": examples})
+
+    def read() -> tuple[ExampleTable, dict[str, Any]]:
+        table = ExampleTable(source, reading, label_column, request, request.mapping)
+        examples = check_examples(option("examples"), table.examples())
+        labels = labels_for_examples(request.given(OPTIONS) | {"examples": examples})
+        return table, {"examples": examples, "labels": labels, "example_numbers": table.numbers}
+
+    table, options = read()
+    if table.is_changed:
+        source.earlier_rules = True
+        with suppress(InvalidInput):  # then no batch has them
+            options["earlier_options"] = read()[1] | request.earlier_options
+        source.earlier_rules = False
     notes = tuple(table.notes) if own_files else ()
     notes += tuple(table.warnings())
-    return msgspec.structs.replace(
-        request,
-        examples=examples,
-        labels=labels,
-        example_files=own_files,
-        example_notes=notes,
-        example_numbers=table.numbers,
-    )
+    return msgspec.structs.replace(request, example_files=own_files, example_notes=notes, **options)
 
 
 def check_combination(request: BatchRequest) -> None:

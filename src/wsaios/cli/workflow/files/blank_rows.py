@@ -5,14 +5,15 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import combinations
 
 from wsaios.batches.plan.inputs.blank_rows import (
+    BlankSearch,
     deciding_placeholder,
     empty_placeholders,
-    leave_out_rows,
     note_often_empty,
 )
 from wsaios.batches.rows.reader import RowSelection
 from wsaios.cli.workflow.files.columns import ExpectedColumns
 from wsaios.definitions.batch_definitions import no_effect
+from wsaios.definitions.workflow.row_columns import is_blank_row
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
@@ -38,13 +39,14 @@ class SkipOptions:
         self._columns = [options.blank_column for options in given if options.blank_column]
         self.kinds = skip_text(self._kinds) or None
 
-    def check(self, inputs: Collection[ExpectedColumns]) -> None:
-        """Raise `InvalidInput` if blank rows are to be skipped, but no input's prompts say which are blank."""
-        if BLANK not in self._kinds:
+    def check(self, inputs: Collection[ExpectedColumns], included: Collection[str]) -> None:
+        """Raise `InvalidInput` if blank rows are skipped or `included`, but no input's prompts say which are blank."""
+        if BLANK not in {*self._kinds, *included}:
             return
         placeholders = list(dict.fromkeys(name for columns in inputs for name in columns.in_prompts))
         if not placeholders:
-            raise no_effect("skip", "blank needs a model step with `foreach: input.NAME` whose prompt names a column")
+            reason = "blank needs a model step with `foreach: input.NAME` whose prompt names a column"
+            raise no_effect("include" if BLANK in included else "skip", reason)
         for column in self._columns:
             deciding_placeholder(column, placeholders)
 
@@ -70,7 +72,7 @@ def skip_blank_rows(table: InputTable, columns: ExpectedColumns, progress: Readi
     column = table.options.blank_column
     deciding = [column] if column else columns.in_prompts
     intake = RowSelection(table.name, table.kind)
-    leave_out_rows(table, intake, progress, lambda row: empty_placeholders(row, deciding, intake) == deciding, column)
+    BlankSearch(table, intake, lambda row: empty_placeholders(row, deciding, intake) == deciding).leave_out(progress)
 
 
 def check_alignment(values: Mapping[str, object], blank: Mapping[str, Sequence[int]]) -> None:
@@ -97,6 +99,8 @@ def note_empty_columns(table: InputTable, columns: ExpectedColumns, rows: Sequen
     """Note each column that is often empty beside others in a prompt, unless the user has chosen the deciding one."""
     if table.options.blank_column or not columns.beside_others:
         return
+    if BLANK not in table.options.included:
+        rows = [row for row in rows if not is_blank_row(row.values, columns.in_prompts)]
     intake = RowSelection(table.name, table.kind)
     empty_counts = Counter(name for row in rows for name in empty_placeholders(row, columns.beside_others, intake))
     note_often_empty(table, empty_counts, len(rows))

@@ -1,7 +1,7 @@
 """What a workflow expects of the rows of one input: which columns, and of which types."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from functools import reduce
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial, reduce
 from itertools import chain
 from operator import or_
 from types import NoneType
@@ -10,15 +10,23 @@ from typing import Any, Final
 from wsaios.batches.plan.inputs.braces import check_braces
 from wsaios.batches.rows.prompts import template_error
 from wsaios.batches.rows.typed_cells import TypedCells
-from wsaios.definitions.template import Template, value_of
+from wsaios.definitions.template import value_of
 from wsaios.definitions.workflow.definition import Definition, Step
+from wsaios.definitions.workflow.prepared import Output, PreparedStep
+from wsaios.definitions.workflow.row_columns import (
+    input_of,
+    item_fields,
+    placeholders_of,
+    prompt_columns,
+    prompt_expressions,
+    template_of_step,
+)
 from wsaios.definitions.workflow.template import expressions_in, prepared, split_template
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.message import option
-from wsaios.kernel.reports.views import BLANK_PROMPT
+from wsaios.kernel.reports.views import NULL_IN_PROMPT
 from wsaios.kernel.tasks.signature import Argument
-from wsaios.tables.formats.extra_rows import BLANK, skip_option
 from wsaios.tables.formats.rows import Row
 from wsaios.tables.source import InputTable
 
@@ -39,6 +47,7 @@ class ExpectedColumns:
         wanted: The columns that the reader looks for, the main one first.
         used: Those of them that prompts and arguments have.
         in_prompts: The placeholders of the model steps, and the fields of `item` that their prompts are made of.
+        formatted: Those of them that get their number formats, because nothing else needs them as numbers.
         beside_others: Those of them that share a prompt with others, in a step without a condition.
         needed: The columns in which a row may need a value: arguments, ids, and declared columns that are no texts.
         has_numbers: Whether a column is declared as a number.
@@ -48,15 +57,20 @@ class ExpectedColumns:
         """Raise `InvalidInput` if the workflow has no such input, or declares it as something other than rows."""
         self._types = _declared_types(definition, name)
         steps = [step for step in definition.steps if step.foreach.strip() == f"input.{name}"]
-        prompts = [(step, _placeholders(step)) for step in steps]
+        prompts = [(step, placeholders_of(step)) for step in steps]
         self._prompts = {step.id: prompt for step, prompt in prompts if prompt.columns and not step.when}
         placeholders = (column for _, prompt in prompts for column in prompt.wanted)
         fields = [column for step in steps for column in _item_fields(step, language)]
         ids = [column for step in steps if isinstance(column := step.batch_options.get("id_column"), str)]
-        typed = (column for column, kinds in self._types.items() if {"string", "null"}.isdisjoint(kinds))
+        typed = [column for column, kinds in self._types.items() if {"string", "null"}.isdisjoint(kinds)]
         self.used = (*placeholders, *fields)
-        asked = [(step, _prompt_columns(step, language)) for step in steps if step.model is not None]
+        asked = [(step, prompt_columns(step, language)) for step in steps if step.model is not None]
         self.in_prompts = _distinct(names for _, names in asked)
+        computed = (column for step, _ in asked for column in _computed_fields(step, language))
+        declared = (column for column, kinds in self._types.items() if "string" not in kinds)
+        numbers = {*ids, *declared, *computed}
+        is_only_asked = not _has_other_readers(definition, name, language)
+        self.formatted = [column for column in self.in_prompts if is_only_asked and column not in numbers]
         self.beside_others = _distinct(names for step, names in asked if len(names) > 1 and not step.when)
         self._asked = asked
         self.needed = (*fields, *ids, *typed)
@@ -76,15 +90,16 @@ class ExpectedColumns:
             InputError: a row lacks a column of a prompt, or has a cell that does not fit its type.
         """
         cells = TypedCells(self._arguments, spreadsheet=table.kind == "xlsx")
-        for row in rows:
+        find_mark = table.decimal_finder() if self.has_numbers else None
+        for row in map(Row.as_shown, rows):
             self._check_prompts(row, table)
-            yield self._typed(row, cells, table) if self._types else row.values
+            yield self._typed(row, cells, table, find_mark and partial(find_mark, row)) if self._types else row.values
 
     def check_braces(self, columns: Collection[str]) -> None:
         """Raise `InvalidInput` if a model step has one of the input's `columns` in braces that are no placeholder."""
         for step, filled in self._asked:
             check_braces(
-                _template(step),
+                template_of_step(step),
                 _literal_text(step.batch_options.get("system")),
                 lambda: columns,
                 filled=filled,
@@ -99,18 +114,16 @@ class ExpectedColumns:
                     value_of(placeholder, row.values)
             except InvalidInput as error:
                 raise template_error(error, row, f"step {step_id!r}, {table.name}") from None
-            if (warning := prompt.warning(row.values)) and warning not in table.findings.notes:
-                problem = "no text for a prompt" if warning == BLANK_PROMPT else "null for a placeholder"
-                note = f"a row has {problem}, first in {row.place}"
-                if warning == BLANK_PROMPT and set(prompt.columns) == set(self.in_prompts):
-                    note += "; to leave such rows out, add " + skip_option(*table.options.skipped, BLANK)
-                table.findings.add(warning, note)
+            if prompt.warning(row.values) == NULL_IN_PROMPT and NULL_IN_PROMPT not in table.findings.notes:
+                table.findings.add(NULL_IN_PROMPT, f"a row has null for a placeholder, first in {row.place}")
 
-    def _typed(self, row: Row, cells: TypedCells, table: InputTable) -> dict[str, Any]:
+    def _typed(
+        self, row: Row, cells: TypedCells, table: InputTable, find_mark: Callable[[], bool | None] | None
+    ) -> dict[str, Any]:
         try:
-            values = cells.convert(row.values, decimal_comma=table.decimal_comma)
+            values = cells.convert(row.values, decimal_comma=table.decimal_comma, find_mark=find_mark)
         except InvalidInput as error:
-            raise InputError(table.name, row.place, f"column {error.field!r}: {error.reason}") from None
+            raise InputError(table.name, row.place, f"column {error.field!r}: " + error.reason) from None
         for column, kinds in self._types.items():
             if column in values and values[column] is None and "null" not in kinds:
                 advice = f'fill it in, or declare its type as [{", ".join(kinds)}, "null"]'
@@ -136,28 +149,6 @@ def _kinds(declaration: Mapping[str, Any], default: str) -> list[str]:
     return [kinds] if isinstance(kinds, str) else kinds
 
 
-def _template(step: Step) -> Template:
-    """Return a step's prompt without its expressions."""
-    prompt = step.batch_options.get("prompt")
-    parts = split_template(prompt) if isinstance(prompt, str) else []
-    text = "".join("${{" if part == "${" else part for part in parts if isinstance(part, str))
-    return Template.parse(text, "prompt", allow_constant=True)
-
-
-def _placeholders(step: Step) -> Template:
-    """Return a template with those placeholders of a step's prompt that its rows must fill."""
-    columns = [
-        column for column in _template(step).columns if step.args.keys().isdisjoint(Template("", (), (column,)).wanted)
-    ]
-    return Template.parse("".join(f"{{{column}}}" for column in columns), "prompt", allow_constant=True)
-
-
-def _prompt_columns(step: Step, language: Expressions) -> list[str]:
-    """Return a model step's placeholders, and the fields of `item` in its prompt and its arguments."""
-    fields = _fields_in([step.batch_options.get("prompt"), step.args], language)
-    return _distinct([_placeholders(step).columns, fields])
-
-
 def _distinct(groups: Iterable[Iterable[str]]) -> list[str]:
     return list(dict.fromkeys(chain.from_iterable(groups)))
 
@@ -171,11 +162,22 @@ def _literal_text(template: object) -> str:
 def _item_fields(step: Step, language: Expressions) -> Iterator[str]:
     """Yield the fields of `item` that a step's expressions read."""
     http = [] if step.http is None else [step.http.url, step.http.json, step.http.params]
-    return _fields_in([step.args, step.batch_options, list(step.command), step.env, step.stdin, http], language)
+    templates = [step.args, step.batch_options, list(step.command), step.env, step.stdin, http]
+    return chain.from_iterable(map(item_fields, expressions_in(prepared(templates, language.compile))))
 
 
-def _fields_in(templates: list[Any], language: Expressions) -> Iterator[str]:
-    for expression in expressions_in(prepared(templates, language.compile)):
-        for reference in expression.references:
-            if reference.path[0] == "item":
-                yield from reference.path[1:2]
+def _has_other_readers(definition: Definition, name: str, language: Expressions) -> bool:
+    """Return whether anything reads an input apart from the model steps that run for each of its rows."""
+    expressions = list(Output(definition.output, language).expressions)
+    for step in definition.steps:
+        is_asking = step.model is not None and input_of(step) == name
+        own = PreparedStep(step, language).expressions
+        expressions += (expression for expression in own if not (is_asking and expression.source == step.foreach))
+    paths = (reference.path for expression in expressions for reference in expression.references)
+    return any(path[:2] in {("input",), ("input", name)} for path in paths)
+
+
+def _computed_fields(step: Step, language: Expressions) -> Iterator[str]:
+    """Yield the fields of `item` that a step's prompt computes with, and does not merely insert."""
+    for expression in prompt_expressions(step, language):
+        yield from (field for field in item_fields(expression) if expression.source.strip() != f"item.{field}")

@@ -11,6 +11,7 @@ from wsaios.cli.common.table_options import (
     EncodingOption,
     FormatOption,
     HeaderLineOption,
+    IncludeOption,
     LiteralBracesOption,
     OcrOption,
     QuotingOption,
@@ -63,3 +64,4 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     sheet: SheetOption = None
     quoting: QuotingOption = None
     skip: SkipInputOption = None
+    include: IncludeOption = None

@@ -16,8 +16,15 @@ from wsaios.definitions.fields import schema_warning
 from wsaios.definitions.row_checks import first_calls
 from wsaios.engines.tenant_threads import in_turn, turn
 from wsaios.kernel.batches.batch_definition import definition_of
-from wsaios.kernel.errors import IdempotencyConflict, InvalidInput, NotPossible, UnknownHandler, WsaiosError
-from wsaios.kernel.ids import encode
+from wsaios.kernel.errors import (
+    IdempotencyConflict,
+    InvalidInput,
+    NotPossible,
+    QuotaExceeded,
+    UnknownHandler,
+    WsaiosError,
+)
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option, spell
 from wsaios.kernel.tasks.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler import requests
@@ -83,6 +90,10 @@ UPLOAD_FORM: Final[dict[str, Any]] = {
         "skip": {
             "type": "string",
             "description": "The rows to leave out, as for `batch run`: `blank,headers,hidden` or `blank:COLUMN`.",
+        },
+        "include": {
+            "type": "string",
+            "description": "The rows to treat as data, as for `batch run`: `blank,headers,hidden`.",
         },
     },
 }
@@ -170,6 +181,10 @@ async def upload_batch(call: Call) -> AcceptedBatch:
         while (blob := await in_thread(call, next, blobs, None)) is not None:
             await upload_blob(call.guard.ask, given.tenant or "", blob)
         accepted = await _submit(call, form.handler, given, options, rows.stored(), digest, rows.meta)
+        pages = rows.blank_pages(accepted.id)
+        with suppress(QuotaExceeded):  # the batch is accepted, and a download then has only those rows' numbers
+            while (page := await in_thread(call, next, pages, None)) is not None:
+                await call.guard.ask(requests.StoreTexts(decode(accepted.id, "batch"), [page]))
         return msgspec.structs.replace(accepted, notes=(*rows.notes, *accepted.notes))
 
 

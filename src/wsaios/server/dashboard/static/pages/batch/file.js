@@ -9,11 +9,11 @@ import { errorText, serverText } from "../../lib/messages.js";
 import { table } from "../../lib/widgets.js";
 import { offerGrading } from "./expected.js";
 
-const SENT_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "quoting", "skip", "format"];
+const SENT_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "decimal", "quoting", "skip", "include", "format"];
 export const FILE_OPTIONS = [...SENT_OPTIONS, "blank_column"];
 const ENCODINGS = ["utf-8", "utf-16", "cp1252", "cp1250", "cp1254", "gb18030", "shift_jis"];
 const BLANK_COLUMN = /\bskip=(?:\w+,)*blank:/g;
-const NAMED_OPTION = new RegExp(`\\b(${SENT_OPTIONS.join("|")})=(…|[\\w-]+(?:,\\w+)*)`, "g");
+const NAMED_OPTION = new RegExp(`\\b(${SENT_OPTIONS.join("|")})=(…|[*.,]|[\\w-]+(?:,\\w+)*)`, "g");
 
 // The server reads the lines of a textual document as rows, and cannot read the others.
 const TEXTUAL_DOCUMENT = /\.(md|markdown|html?|xhtml|eml)$/i;
@@ -35,6 +35,18 @@ const documentNote = (form) =>
 
 const choices = (...entries) => entries.map(([value, label]) => h("option", { value }, label));
 const detected = () => ["", t("Detect")];
+const allSheets = () => ["*", t("All with the needed columns")];
+const rowChoices = () =>
+  choices(
+    ["", t("Default")],
+    ["blank", t("Rows without text")],
+    ["headers", t("Extra header rows")],
+    ["hidden", t("Hidden rows")],
+    ["headers,hidden", t("Extra header rows and hidden rows")],
+    ["blank,headers", t("Rows without text and extra header rows")],
+    ["blank,hidden", t("Rows without text and hidden rows")],
+    ["blank,headers,hidden", t("Rows without text, extra header rows and hidden rows")],
+  );
 
 export const fileOptions = () =>
   h(
@@ -42,7 +54,7 @@ export const fileOptions = () =>
     { id: "file-options" },
     h("summary", {}, t("File options")),
     fieldRow(
-      field(t("Sheet"), "select", { name: "sheet" }, null, choices(detected())),
+      field(t("Sheet"), "select", { name: "sheet" }, null, choices(detected(), allSheets())),
       field(t("Header line"), "input", { type: "number", name: "header_line", min: 1, placeholder: t("Detect") }),
     ),
     fieldRow(
@@ -62,16 +74,23 @@ export const fileOptions = () =>
         "select",
         { name: "skip" },
         null,
-        choices(
-          ["", t("No rows")],
-          ["blank", t("Rows without text")],
-          ["headers", t("Extra header rows")],
-          ["hidden", t("Hidden rows")],
-          ["headers,hidden", t("Extra header rows and hidden rows")],
-          ["blank,headers", t("Rows without text and extra header rows")],
-          ["blank,hidden", t("Rows without text and hidden rows")],
-          ["blank,headers,hidden", t("Rows without text, extra header rows and hidden rows")],
-        ),
+        rowChoices(),
+      ),
+    ),
+    fieldRow(
+      field(
+        t("Treat as data"),
+        "select",
+        { name: "include" },
+        null,
+        rowChoices(),
+      ),
+      field(
+        t("Decimal mark"),
+        "select",
+        { name: "decimal" },
+        null,
+        choices(detected(), [".", t("Point, as in 1,250.5")], [",", t("Comma, as in 1.250,5")]),
       ),
     ),
     field(t("Leave out rows with no text in"), "input", { name: "blank_column", list: "columns" }),
@@ -121,7 +140,7 @@ export function fileBody(form) {
 /** Return a column that says how each trial has read the file, if any of them or the form sets a file option. */
 export function fileOptionsColumns(form, trials) {
   const names = SENT_OPTIONS.filter((name) => optionValue(form, name) || trials.some((each) => each.form?.[name]));
-  const unset = (name) => (name === "skip" ? t("No rows") : t("Detect"));
+  const unset = (name) => (["skip", "include"].includes(name) ? t("Default") : t("Detect"));
   const line = (trial, name) =>
     h("div", {}, `${form.elements[name].labels[0].textContent}: ${trial.form[name] ?? unset(name)}`);
   return names.length ? [[t("File options"), (trial) => trial.form && names.map((name) => line(trial, name))]] : [];
@@ -147,7 +166,7 @@ function offerSheets(form, { sheet, sheets }) {
   const select = form.elements.sheet;
   const chosen = select.value;
   const automatic = sheet && !chosen ? ["", t("Detected: {0}", sheet)] : detected();
-  update(select, choices(automatic, ...sheets.map((name) => [name, name])));
+  update(select, choices(automatic, ...sheets.map((name) => [name, name]), allSheets()));
   select.value = chosen;
 }
 
