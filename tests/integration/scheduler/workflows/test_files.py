@@ -129,7 +129,7 @@ def test_only_an_unedited_file_of_the_same_input_is_replaced_without_overwrite(s
     assert "whose input is" in run("flow.json", "--input-file", "tickets=june.csv", "--out", "out.csv", status=2)
     Path("out.csv").write_text("my notes")
     assert "was edited" in run(*READ, "--out", "out.csv", status=2)
-    assert (len(service.requests), list(Path().glob("*backup*"))) == (4, [])
+    assert (len(service.requests), list(Path().glob("*backup*"))) == (2, [])
     run(*READ, "--out", "out.csv", "--overwrite")
     assert (Path("out.backup.csv").read_text(), len(rows_in("out.csv"))) == ("my notes", 2)
 
