@@ -99,7 +99,7 @@ async def main(*, approved: bool | None) -> None:
     """Submit the ticket or find its task again, and pass on the decision if there is one."""
     scheduler = Scheduler("sqlite:///refunds.db", keep_requests=True)
     scheduler.add_model("chat", ScriptedModel)
-    scheduler.add_handler("support", support, clean_up=False)
+    scheduler.add_handler("support", support)
     async with scheduler:
         ticket = {"ticket_id": "T-1042", "question": "Order A17 never came."}
         task = await scheduler.submit("support", ticket, idempotency_key=ticket["ticket_id"])

@@ -19,8 +19,8 @@ METHODS = {
         run_workflow set_quota signal signal_task stream submit submit_many update_batch update_run with_options
     """,
     "Context": """
-        at_most_once attempt batch_id blocking call call_many cancelled checkpoint gpus key logger progress save saved
-        sleep state step task_id task_ids tenant tenants traceparent used wait_for write
+        at_most_once attempt batch_id blocking call call_many cancelled checkpoint gpus key logger on_cancel progress
+        save saved sleep state step task_id task_ids tenant tenants traceparent used wait_for write
     """,
     "GoalQueue": "add all feedback find finish get get_next load mark open pause report resume update",
     "ModelInput": "text",

@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import children, clean_up_promise, clean_ups, events, holds, order_keys, questions, run, trees
+from tests.simulation import children, clean_up_promise, events, holds, order_keys, questions, run, trees, undos
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -41,7 +41,7 @@ def main() -> int:
     if asked.order_keys:
         return _run_counted(order_keys, "--order-keys", seeds, "no task overlapped, passed another or was stuck")
     if asked.clean_ups:
-        status = _run_counted(clean_ups, "--clean-ups", seeds, "no clean-up was skipped or doubled")
+        status = _run_counted(undos, "--clean-ups", seeds, "every open undo was submitted exactly once")
         return status or _run_counted(clean_up_promise, "--clean-ups", seeds, "every clean-up finished or was recorded")
     if asked.children:
         return _run_counted(children, "--children", seeds, "every step started one child")

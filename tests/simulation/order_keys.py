@@ -115,6 +115,10 @@ class OrderKeys(Rig):
         if is_current and call.waits_in:
             name, call.waits_in = call.waits_in, ""
             return [Suspend(None, call.task, call.fence, [name])]
+        if is_current and call.handler == "function" and rng.random() < 0.3:
+            undo = NewTask(_HANDLERS[0], b"{}", tenant=self.tables.shards[row.shard].tenant)
+            wait = StepWait(f"undo {next(self.tokens)}", "undo", undo.handler, polls=True)
+            return [WatchStep(None, call.task, call.fence, wait, undo)]
         if is_current and call.handler == "function" and rng.random() < 0.5:
             call.waits_in = f"step {next(self.tokens)}"
             if rng.random() < 0.5:
@@ -171,9 +175,9 @@ class OrderKeys(Rig):
                 self.keys[new.id] = (new.tenant, new.order_key)
                 self.entries[new.id] = Entry(self.keys[new.id], began)
         for task in commit.accepted:
-            if task.body.durable is not None and task.body.durable.cleans is not None:
-                self.keys[task.id] = self.keys.get(task.body.durable.cleans.task)
-                # Only a check of its own applies to the position of a clean-up.
+            if task.body.durable is not None and task.body.durable.undoes:
+                self.keys[task.id] = self.keys.get(task.body.durable.undoes)
+                # Only a check of its own applies to the position of an undo.
                 self.entries[task.id] = Entry(self.keys[task.id], began=0)
         for task in commit.replayed:
             self.met["replay"] += 1
@@ -186,13 +190,13 @@ class OrderKeys(Rig):
         durable = self.tables.live[attempt.task].body.durable
         owner = durable.parent if handler == "child" else attempt.task
         if handler != "child":
-            self.check_start(attempt.task, durable and durable.cleans)
+            self.check_start(attempt.task, durable and durable.undoes)
         call = Call(attempt.task, attempt.fence, handler, owner)
         self.calls.append(call)
         if handler == "function":
             self.new_calls.append(call)
 
-    def check_start(self, task, cleans):
+    def check_start(self, task, undoes):
         entry = self.entries[task]
         self.met["start"] += 1
         for other_task, other in self.entries.items():
@@ -203,11 +207,12 @@ class OrderKeys(Rig):
             return
         for call in self.calls:
             assert self.keys[call.owner] != entry.key, f"{task} starts while {call} still runs"
-        if cleans and cleans.task not in self.replayed and task not in self.replayed:
-            self.met["clean-up"] += 1
-            assert self.last_started[entry.key] == cleans.task, f"a task ran between {cleans.task} and its clean-up"
+        if undoes and undoes not in self.replayed and task not in self.replayed:
+            self.met["undo"] += 1
+            assert self.last_started[entry.key] == undoes, f"a task ran between {undoes} and its undo"
+        else:
+            self.last_started[entry.key] = task
         entry.has_started = True
-        self.last_started[entry.key] = task
 
     def crash(self):
         """Start another owner. The workers may survive, and a client may cancel a task in between."""

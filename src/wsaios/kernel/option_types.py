@@ -145,6 +145,10 @@ class CallOptions(CallOptionsWithoutThen, _Then, total=False):
     """The options of `Context.call`."""
 
 
+class UndoOptions(_AnyTask, _Usage, _Then, total=False):
+    """The options of `Context.on_cancel`."""
+
+
 class CallManyOptionsWithoutThen(_DirectTask, _Batch, total=False):
     """The options of `Context.call_many`, apart from `then`."""
 

@@ -61,11 +61,8 @@ class App:
         await (await self.scheduler.submit("note", {"name": "subtask"}, **options)).result()
 
     async def wait_and_clean_up(self, context: Context):
-        try:
+        async with context.on_cancel("undo", "hold", {"name": "clean-up"}):
             await context.wait_for("approval")
-        except asyncio.CancelledError:
-            await context.step("undo", asyncio.to_thread, self.hold, "clean-up")
-            raise
 
     async def enqueue(self, handler, name, order_key="chat", **options):
         return await self.scheduler.submit(handler, {"name": name}, order_key=order_key, **options)
@@ -151,7 +148,7 @@ async def test_a_call_keeps_the_turn_until_it_has_stopped(app, how):
     assert app.log == ["first", "first stopped", "second"]
 
 
-async def test_the_clean_up_of_a_suspended_function_runs_before_the_next_task(app, monkeypatch):
+async def test_the_undo_of_a_suspended_function_runs_before_the_next_task(app, monkeypatch):
     monkeypatch.setattr(core_functions, "SUSPEND_AFTER_S", 0.0)
     first = await app.scheduler.submit("wait_and_clean_up", order_key="chat")
     second = await app.enqueue("note", "second")
@@ -164,7 +161,7 @@ async def test_the_clean_up_of_a_suspended_function_runs_before_the_next_task(ap
     assert app.log == ["clean-up", "clean-up stopped", "second"]
 
 
-async def test_the_clean_up_of_a_suspended_child_runs_before_the_next_task(app, monkeypatch):
+async def test_the_undo_of_a_suspended_child_runs_before_the_next_task(app, monkeypatch):
     monkeypatch.setattr(core_functions, "SUSPEND_AFTER_S", 0.0)
     arguments = {"handler": "wait_and_clean_up", "arguments": {}, "options": {}}
     first = await app.scheduler.submit("call", arguments, order_key="chat")

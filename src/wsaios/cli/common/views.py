@@ -216,9 +216,9 @@ def task_lines(tasks: Sequence[Status], arguments: Sequence[dict[str, Any] | Non
 
 
 def _listed_reason(task: Status) -> str | None:
-    """Return a task's reason, after a note if it is a clean-up or its own clean-up did not finish."""
+    """Return a task's reason, after a note if it is an undo or its own clean-up did not finish."""
     if task.cleans_up is not None:
-        note = f"clean-up of {task.cleans_up}"
+        note = f"undo of {task.cleans_up}"
     elif task.unfinished_clean_up is not None:
         note = f"clean-up {task.unfinished_clean_up.kind.replace('_', ' ')}"
     else:
@@ -228,11 +228,8 @@ def _listed_reason(task: Status) -> str | None:
 
 def clean_up_lines(records: Sequence[UnfinishedCleanUp]) -> Iterator[str]:
     """Format unfinished clean-ups as a table."""
-    header = ("task", "handler", "tenant", "kind", "recorded (UTC)", "clean-up task", "reason")
-    rows = [
-        (record.task, record.handler, record.tenant, record.kind, record.at, record.clean_up_task or "", record.reason)
-        for record in records
-    ]
+    header = ("task", "handler", "tenant", "kind", "recorded (UTC)", "reason")
+    rows = [(record.task, record.handler, record.tenant, record.kind, record.at, record.reason) for record in records]
     return table(header, rows) if rows else iter(("no unfinished clean-ups",))
 
 
@@ -255,7 +252,7 @@ def task_fields(status: Status, arguments: dict[str, Any] | None = None) -> Iter
             ("attempt", status.attempt),
             ("losses", status.losses or None),
             ("parent", status.parent),
-            ("cleans up", status.cleans_up),
+            ("undoes", status.cleans_up),
             *_clean_up_fields(status.unfinished_clean_up),
             ("usage", None if status.usage is None else format_usage(status.usage)),
             ("finish reason", status.finish_reason),
@@ -272,15 +269,11 @@ def task_fields(status: Status, arguments: dict[str, Any] | None = None) -> Iter
 def _clean_up_fields(unfinished: UnfinishedCleanUp | None) -> list[tuple[str, str | None]]:
     if unfinished is None:
         return []
-    if unfinished.kind == "failed" and unfinished.clean_up_task:
-        remedy = f"fix the cause, and run `wsaios task replay {unfinished.clean_up_task}`"
-    else:
-        remedy = "check the steps below, and undo by hand what is left"
     return [
         ("clean-up", f"{unfinished.kind.replace('_', ' ')}: {unfinished.reason}"),
         ("steps to check", ", ".join(unfinished.steps) or None),
         ("clean-up task", unfinished.clean_up_task),
-        ("what to do", remedy),
+        ("what to do", "check the steps below, and undo by hand what is left"),
     ]
 
 

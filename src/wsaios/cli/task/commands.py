@@ -98,9 +98,9 @@ def list_tasks(
 
 @task.command("clean-ups")
 def clean_ups(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
-    """List the cancelled tasks of the last seven days whose clean-up failed, couldn't run or may be incomplete.
+    """List the cancelled tasks of the last seven days whose `except` or `finally` steps failed or may not have run.
 
-    If a clean-up task has failed, replay it. Otherwise use `task show` to see the steps, and undo them by hand.
+    Use `task show` to see the steps, and undo them by hand. An undo that has failed is among the failed tasks.
     """
     from wsaios.cli.common.views import clean_up_lines
 

@@ -1,6 +1,7 @@
 """The durable methods of `Context`, for plain handlers."""
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Literal, ParamSpec, TypeVar, Unpack, overload
 
 from wsaios.engines.invoke.blocking import run_blocking
@@ -14,7 +15,13 @@ from wsaios.engines.invoke.signatures.result_types import (
     Rows,
 )
 from wsaios.kernel.errors import TaskFailed
-from wsaios.kernel.option_types import CallManyOptions, CallManyOptionsWithoutThen, CallOptions, CallOptionsWithoutThen
+from wsaios.kernel.option_types import (
+    CallManyOptions,
+    CallManyOptionsWithoutThen,
+    CallOptions,
+    CallOptionsWithoutThen,
+    UndoOptions,
+)
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -210,6 +217,16 @@ class BlockingContext:
     ) -> Any:
         """Wait for an event, and return its data; see `Context.wait_for`."""
         return self._wait(self._context.wait_for(event, timeout_s=timeout_s, show=show, result_type=result_type))
+
+    @contextmanager
+    def on_cancel(
+        self, name: str, handler: NameOrFunction, arguments: Arguments = None, /, **options: Unpack[UndoOptions]
+    ) -> Iterator[None]:
+        """Store an undo for a ``with`` block; see `Context.on_cancel`."""
+        journal = self._context._steps()  # noqa: SLF001  # this class is the blocking half of `Context`
+        undo = run_blocking(journal.open_undo(name, handler, arguments, dict(options)))
+        yield
+        run_blocking(journal.close_undo(undo))
 
     def _wait(self, awaitable: Awaitable[T]) -> T:
         return run_blocking(awaitable, self._is_cancelled)

@@ -7,7 +7,6 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from wsaios.kernel.costs.usage import Spend, Usage
-from wsaios.kernel.functions.stop_report import StopReport
 from wsaios.kernel.states import State
 from wsaios.kernel.storage.batch_meta import Meta
 
@@ -21,10 +20,7 @@ It also has the idempotency keys of a task's events, and fingerprints of what it
 APPROVALS: Final = "durable.waits"
 """The record collection of `WaitView`, by tenant and `step_key`."""
 FUNCTIONS: Final = "durable.functions"
-"""The record collection with one record for each task that has steps or events.
-
-It is empty, or has the fence of the task's last cancellation for which a clean-up task was submitted.
-"""
+"""The record collection with one record for each task that has steps or events. Its value is not read."""
 KEPT: Final = "durable.kept"
 """The record collection of the tasks, batches and runs that are kept as long as a parent. The pruning SQL reads it."""
 DISCARD: Final = "\x1f"
@@ -34,19 +30,9 @@ MAX_SHOW_BYTES: Final = 1 << 20
 MAX_COST_REACHED: Final = "MaxCostReached"
 NEVER_US: Final = 1 << 62
 
-StepKind = Literal["step", "call", "call_many", "sleep", "wait_for"]
+StepKind = Literal["step", "call", "call_many", "sleep", "wait_for", "undo"]
 StepState = Literal["waiting", "succeeded", "failed", "cancelled"]
 """A step is ``cancelled`` if its task ended while it waited. It starts again if the task is replayed."""
-Position = Literal["", "unknown", "in_step", "at_await", "no_clean_up", "failed_outside"]
-"""Where a function has stopped.
-
-- ``unknown``: It has stored a step or begun to wait, and no later point is known at which a replay could stop.
-- ``in_step``: It failed or was stopped at a step, which a replay reaches again.
-- ``at_await``: It is a coroutine that was stopped outside steps, and then tried to run a clean-up.
-- ``no_clean_up``: It was stopped, and ended without trying to run a clean-up.
-- ``failed_outside``: Its attempt failed or timed out, and no step is known to be the cause.
-- Empty: It has no steps yet, or it last ran under release 0.12.0 or earlier.
-"""
 
 
 class StepError(msgspec.Struct, frozen=True, array_like=True):
@@ -95,7 +81,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         arguments: A hash of its arguments, including those that its function has captured.
         typed: Its result fitted the annotation of its function.
         sender: Who sent its event.
-        cleans_up: It began after its task was cancelled, so it may have undone earlier steps.
+        cleans_up: It ran because its task was cancelled, so it may have undone earlier steps.
         started_work: Its child has started other work, whose usage is not in `spend`.
         hints: The classes and unset fields of the models in `result`; see `kernel/codec/hints.py`.
         signal: The event that a wait has taken. Releases up to 0.8.0 did not record it, and theirs are not put back.
@@ -106,6 +92,8 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         fingerprint: A hash of its explicit arguments, or of what a wait shows. It is empty in the steps of releases up
             to 0.15.0, which are not compared.
         needs_key: As in `WaitView`.
+        undo: For an open undo, the encoded `NewTask` to submit.
+        undo_number: For an undo, its position among those of its task, in the order in which they were opened.
     """
 
     name: str
@@ -133,6 +121,8 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     has_inner_steps: bool = False
     fingerprint: str = ""
     needs_key: bool = False
+    undo: bytes = b""
+    undo_number: int = 0
 
     def to_ask_again(self) -> "StepRecord":
         """Return the record with which a call that has succeeded starts again, and gets a new answer."""
@@ -148,11 +138,11 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
         park_s: How long it may stay parked while it waits for a child.
         begun: The steps that an earlier start reached, and that have no outcome to return.
         result_bytes: The limit on the result of a step.
-        takes_clean_up: If the call reports its clean-up as ``left``, the scheduler submits a task for it.
-        stops_early: As in `CleanUp`.
+        takes_clean_up, stops_early: Always false. Workers of release 0.15.0 expect them at these positions.
         open_approvals: The steps in `begun` that wait for an event, and show something.
         holds_key: The call has a concurrency key, so it must be parked as soon as it waits for a child.
         restarts_at_waits: As in `wsaios.testing.run_app`.
+        undos: The steps of the kind ``undo``, which are in neither `steps` nor `begun`.
     """
 
     steps: list[StepRecord]
@@ -166,6 +156,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
     open_approvals: tuple[str, ...] = ()
     holds_key: bool = True
     restarts_at_waits: bool = False
+    undos: list[StepRecord] = []
 
 
 class StepWait(msgspec.Struct, frozen=True, array_like=True):
@@ -208,16 +199,10 @@ class Budget(msgspec.Struct, array_like=True, gc=False):
 
 
 class CleanUp(msgspec.Struct, frozen=True, array_like=True):
-    """The cancelled task whose function a task runs.
+    """The cancelled task that a clean-up task of release 0.15.0 or earlier was to replay.
 
     Attributes:
-        meta: That of its batch, if its arguments depend on that.
         fence: That of its cancellation. Releases up to 0.12.0 did not record it.
-        stops_early: No step is known to follow the stored ones, so the function is cancelled at its next ``await``.
-        stops_at: The steps at which the function is cancelled even if they have outcomes.
-        missed: Set if the replay ended before the point where the function had stopped. It has some of the steps that
-            were not reached.
-        is_obsolete: The cancelled task has been replayed or deleted, so it needs no clean-up.
     """
 
     task: int
@@ -225,10 +210,6 @@ class CleanUp(msgspec.Struct, frozen=True, array_like=True):
     batch: int
     meta: Meta | None
     fence: int | None = None
-    stops_early: bool = False
-    stops_at: tuple[str, ...] = ()
-    missed: tuple[str, ...] | None = None
-    is_obsolete: bool = False
 
 
 class Durable(msgspec.Struct, array_like=True, gc=False):
@@ -250,19 +231,20 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         digest: For a child, the hash of its handler and arguments.
         passed: For a replayed child, the usage that its parent's record includes.
         arguments: For a child, the `StepRecord.arguments` of its step.
-        cleans: Set for the task that runs the clean-up of a cancelled function.
+        cleans: Set for a clean-up task of release 0.15.0 or earlier, which can only fail.
         stored_stage: The number of handlers that follow the last function which has stored a result or begun a wait.
         streamed: For a child, its answer is a part of its parent's live text.
-        position: Decides whether it gets a clean-up task if it is cancelled between attempts.
+        position, stopped_at, resumed: No longer used.
         read_fence: The fence of the last attempt that has read its steps, if that is known.
-        stopped_at: For the position ``in_step``, the steps whose outcomes the function has not got.
-        resumed: That attempt has not reported its end, so it may have moved on from `position`.
-        reached_step: An attempt has reached a step, and none has been stored since. That step may have had an effect.
+        reached_step: Its current function has reached a step, which may have had an effect without being stored.
         keeps_answer: For a child whose request is kept, its model has yet to pass an answer to the next handler.
         replaces: For a child, as in `StepRecord`. It must not be answered from a cache or the index of answers.
         account_error: For a model call below the batch of a command, the cause of its latest failure if that was one.
         refused_steps: For a function, the same for its steps that have failed.
         must_stream, fingerprint, omits_echo: For a child, as in its `StepWait`.
+        undos: How many undos it has opened.
+        undoes: For the task of an undo, the id of the cancelled task.
+        checked_fence: The fence of the last call that was stopped, and has shown no clean-up.
     """
 
     recorded: bool = False
@@ -285,7 +267,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     cleans: CleanUp | None = None
     stored_stage: int | None = None
     streamed: bool = False
-    position: Position = ""
+    position: str = ""
     read_fence: int | None = None
     stopped_at: tuple[str, ...] = ()
     resumed: bool = False
@@ -297,58 +279,22 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     must_stream: bool = False
     fingerprint: str = ""
     omits_echo: bool = False
+    undos: int = 0
+    undoes: int = 0
+    checked_fence: int | None = None
 
     def needs_closing(self, state: int) -> bool:
-        """Return whether a function that ends in this state may leave children, waits or a clean-up behind."""
-        may_have_steps = self.recorded or self.reached_step
-        return self.has_waited or (state == State.CANCELLED and may_have_steps and self.cleans is None)
-
-    def move_to(self, position: Position, stopped_at: Iterable[str] = ()) -> None:
-        """Record a new position."""
-        self.position = position
-        self.stopped_at = tuple(stopped_at)
-        self.resumed = False
-
-    def known_position(self) -> Position:
-        """Return `position`, unless a later attempt may have moved on from it."""
-        return "unknown" if self.resumed and self.position != "failed_outside" else self.position
+        """Return whether a function that ends in this state may leave children, waits or undos behind."""
+        return self.has_waited or (state == State.CANCELLED and (self.recorded or self.reached_step))
 
     def note_start(self, fence: int) -> None:
-        """Record that an attempt reads its steps. Its request may be a repeat."""
-        if self.waits:
-            self.move_to("in_step", (wait.name for wait in self.waits))
-        elif self.resumed and self.read_fence != fence:
-            self.move_to(self.known_position())
+        """Record that an attempt reads its steps."""
         self.read_fence = fence
-        self.resumed = True
         self.reached_step = True
-
-    def note_failure(self, stop: StopReport) -> None:
-        """Record where the current attempt has failed."""
-        self.retry_steps(stop.failed)
-        self.move_to("in_step" if stop.is_at_step else "failed_outside", stop.interrupted)
 
     def retry_steps(self, names: Iterable[str]) -> None:
         """Add steps that have failed to `retry`."""
         self.retry = list(dict.fromkeys((*self.retry, *names)))
-
-    def note_stop(self, stop: StopReport) -> None:
-        """Record where a call has stopped after its attempt was over."""
-        if stop.clean_up == "none":
-            self.move_to("no_clean_up")
-        elif stop.is_at_step:
-            self.move_to("in_step", stop.interrupted)
-        elif stop.at_await:
-            self.move_to("at_await")
-        elif stop.clean_up == "left":
-            self.resumed = False
-        else:
-            self.move_to("unknown")
-
-    def note_success(self, stop: StopReport) -> None:
-        """Record what a clean-up task has missed. Call this only if its last call has sent a report."""
-        if self.cleans is not None:
-            self.cleans = msgspec.structs.replace(self.cleans, missed=stop.missed)
 
 
 class ParentStep(msgspec.Struct, frozen=True):
@@ -363,8 +309,9 @@ class TaskStep(msgspec.Struct, frozen=True):
 
     Attributes:
         name: A repeated name ends in ``#2``, ``#3`` and so on.
-        kind: The method of `Context`: step, call, call_many, sleep or wait_for.
+        kind: The method of `Context`: step, call, call_many, sleep or wait_for, or undo for `on_cancel`.
         state: waiting, succeeded, failed or cancelled. A step of the kind ``step`` is listed only after it has ended.
+            An undo is open or closed until a cancellation starts it, and then has the state of its task.
         result: None for ``call_many``, whose results are those of the batch.
         child: The id of its task or batch.
         usage: The tokens and cost of that child.

@@ -41,7 +41,7 @@ class Status(msgspec.Struct, frozen=True):
         parent: The id of the task, workflow run or goal that started it.
         name: The path of its function if it is a task of Django, and otherwise `handler`.
         replayable: Whether it has ended, and `replay` accepts its id.
-        cleans_up: If it runs the clean-up of a cancelled durable function, the id of that function's task.
+        cleans_up: If it is an undo of `Context.on_cancel`, the id of the cancelled task.
         unfinished_clean_up: For a cancelled durable function, why its steps may not have been undone.
         needs_attention: Whether it has failed or was lost, and no batch, run, parent, goal or schedule reports that.
     """

@@ -1,7 +1,7 @@
 """Order keys: the unfinished tasks of one tenant and key form a queue, and only the first of them may run."""
 
 from hashlib import blake2b
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -34,6 +34,13 @@ class Turn(msgspec.Struct, array_like=True, gc=False):
     def entry_key(self, queue: str) -> str:
         """Return the key of the task's entry, given the name of its queue."""
         return f"{queue}/{self.position}"
+
+
+class Behind(NamedTuple):
+    """The position of an undo in a queue: behind the cancelled task, and at this place among that task's undos."""
+
+    task: int
+    place: int
 
 
 def own_key_error(task_id: int, key: str) -> InvalidInput:

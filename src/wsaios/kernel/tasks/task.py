@@ -227,7 +227,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         keep_slot: Whether its calls keep their slots and keys while they wait for models; None for only the keys.
         outage_timeout_s: That setting of a model.
         falls_back: Whether it is a model in whose place a fallback answers now.
-        clean_up: False if its cancelled tasks have nothing to undo, and so get no clean-up task or record.
+        clean_up: False if none of its ``except`` and ``finally`` blocks has to run after a cancellation.
     """
 
     name: str

@@ -712,15 +712,10 @@ def _fill_fetched_payloads(works: list[Work], committed: Committed) -> None:
     for work in works:
         for attempt in work.attempts:
             if attempt.codec == _FETCH:
-                # A clean-up gets the arguments of the cancelled durable function, whose id is in `cleans`.
-                task_id = attempt.cleans or attempt.task
-                if attempt.cleans and task_id not in payloads:
-                    # The cancelled task has been deleted, so its clean-up fails for lack of arguments.
-                    continue
-                payload = payloads[task_id]
+                payload = payloads[attempt.task]
                 attempt.codec = payload.codec
                 attempt.payload = payload.data
-                if saved and (checkpoint := saved.get(task_id)) is not None:
+                if saved and (checkpoint := saved.get(attempt.task)) is not None:
                     attempt.saved = checkpoint.data
 
 

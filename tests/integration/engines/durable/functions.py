@@ -45,10 +45,17 @@ async def book(log: str, wait: str, context: Context):
     with tempfile.TemporaryDirectory() as folder:
         await context.step("write", effect, f"{folder}/file", "text")
         await context.call("read", "read", {"path": f"{folder}/file"}, concurrency_key=log, max_attempts=1)
-    try:
-        await (context.wait_for("paid") if wait == "event" else context.call("paid", "absent"))
-    finally:
-        await context.step("free", effect, log, f"freed {context.cancelled} {context.task_id}")
+    async with context.on_cancel("undo", "undo", {"log": log}):
+        if wait == "event":
+            await context.wait_for("paid")
+        try:
+            await context.call("paid", "absent")
+        finally:
+            await context.step("free", effect, log, f"freed {context.cancelled} {context.task_id}")
+
+
+async def undo(log: str):
+    effect(log, "undone")
 
 
 EFFECTS = ["look-up", "decline", "answered yes", "pay", "pay"]
@@ -58,6 +65,7 @@ def register(scheduler, **options):
     scheduler.add_handler("double", double, **options)
     scheduler.add_handler("refund", refund, backoff_initial_s=0, **options)
     scheduler.add_handler("read", read, **options)
+    scheduler.add_handler("undo", undo, **options)
     scheduler.add_handler("book", book, **options)
     return scheduler
 

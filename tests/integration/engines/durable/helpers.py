@@ -67,16 +67,8 @@ async def record_of(task):
     return status.unfinished_clean_up
 
 
-async def clean_up_task_of(scheduler, task):
-    async def read():
-        return [status for status in await scheduler.tasks(["succeeded"]) if status.cleans_up == task.id]
-
-    [status] = await eventually(read)
-    return status
-
-
 async def assert_nothing_follows(scheduler, task):
-    """Check that a cancelled task gets neither a record nor a clean-up task, once its call has ended."""
+    """Check that a cancelled task gets neither a record nor an undo, once its call has ended."""
     # The next task with the same order key starts only when the scheduler has dealt with the clean-up.
     scheduler.add_handler("next", lambda: None)
     await (await scheduler.submit("next", order_key="seat")).result()

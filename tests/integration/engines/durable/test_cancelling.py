@@ -4,21 +4,20 @@ import asyncio
 
 import pytest
 
-from tests.integration.engines.durable.conftest import LIMIT_S, suspended
-from tests.integration.engines.durable.helpers import has_step, in_group
-from tests.polling import eventually
+from tests.integration.engines.durable.conftest import LIMIT_S
+from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, in_group
 from wsaios import Context, errors
 
 
-@pytest.mark.parametrize("where", ["suspended", "row", "at_most_once", "child"])
-async def test_cancelling_a_waiting_function_runs_its_clean_up_once(scheduler, where):
+@pytest.mark.parametrize("where", ["row", "at_most_once", "child"])
+async def test_cancelling_a_function_that_waits_in_memory_runs_its_clean_up_once(scheduler, where):
     done = []
 
     @scheduler.handler(delivery="at_most_once" if where == "at_most_once" else "at_least_once")
     async def book(seat: str, context: Context):
         await context.step("hold", done.append, "held")
         try:
-            await (context.call("paid", "absent") if where == "child" else context.wait_for("paid"))
+            await (context.wait_for("paid") if where == "at_most_once" else context.call("paid", "absent"))
         except asyncio.CancelledError:
             if context.cancelled:
                 done.append(context.task_id)
@@ -30,8 +29,6 @@ async def test_cancelling_a_waiting_function_runs_its_clean_up_once(scheduler, w
     else:
         task = await scheduler.submit("book", {"seat": "7A"})
     await has_step(task, "paid", "waiting")
-    if where in {"suspended", "row"}:
-        await suspended(task)
     assert done == ["held"]
     assert (await task.cancel(), (await task.status()).state) == ("cancelled", "cancelled")
     await has_step(task, "free")
@@ -39,11 +36,10 @@ async def test_cancelling_a_waiting_function_runs_its_clean_up_once(scheduler, w
 
 
 @pytest.mark.parametrize("together", [asyncio.gather, in_group])
-@pytest.mark.parametrize("delivery", ["at_least_once", "at_most_once"])
-async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(scheduler, together, delivery):
+async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(scheduler, together):
     freed = []
 
-    @scheduler.handler(delivery=delivery)
+    @scheduler.handler(delivery="at_most_once")
     async def book(context: Context):
         async def seat(name, steps):
             try:
@@ -56,8 +52,6 @@ async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(schedule
 
     task = await scheduler.submit("book")
     await has_step(task, "c", "waiting")
-    if delivery == "at_least_once":
-        await suspended(task)
     await task.cancel()
     await has_step(task, "free b0")
     await has_step(task, "free c2")
@@ -69,7 +63,7 @@ async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(schedule
 async def test_a_replay_after_a_clean_up_must_say_where_to_begin(scheduler, from_step, effects):
     done = []
 
-    @scheduler.handler()
+    @scheduler.handler(delivery="at_most_once")
     async def book(context: Context):
         await context.step("hold", done.append, "hold")
         try:
@@ -80,7 +74,7 @@ async def test_a_replay_after_a_clean_up_must_say_where_to_begin(scheduler, from
         await context.step("ship", done.append, "ship")
 
     task = await scheduler.submit("book")
-    await suspended(task)
+    await has_step(task, "paid", "waiting")
     await task.cancel()
     await has_step(task, "free")
     await scheduler.replay(task.id)
@@ -95,7 +89,7 @@ async def test_a_replay_after_a_clean_up_must_say_where_to_begin(scheduler, from
 async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(scheduler):
     ran = []
 
-    @scheduler.handler()
+    @scheduler.handler(delivery="at_most_once")
     async def stubborn(context: Context):
         try:
             await context.wait_for("go")
@@ -104,10 +98,10 @@ async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(sc
                 await context.sleep("rest", 1)
         await context.step("ship", ran.append, "shipped")
 
-    task = await scheduler.submit("stubborn")
-    await suspended(task)
+    task = await scheduler.submit("stubborn", order_key="seat")
+    await has_step(task, "go", "waiting")
     await task.cancel()
-    await eventually(lambda: scheduler.tasks(["succeeded"]))
+    await assert_nothing_follows(scheduler, task)
     assert ran == []
     assert "cannot use context.sleep" in (await task.steps())[-1].error
 

@@ -1,7 +1,6 @@
-"""The clean-ups of parallel branches and generators run, and their failures are retried or recorded."""
+"""The clean-ups of parallel branches and generators run, and their failures are recorded."""
 
 import asyncio
-import sys
 from contextlib import aclosing, suppress
 
 import pytest
@@ -12,7 +11,7 @@ from wsaios import Context
 
 
 class Trip:
-    """Holds parts, and frees them after a cancellation. Freeing the hotel fails the first time."""
+    """Holds parts, and frees them after a cancellation. Freeing the hotel fails."""
 
     def __init__(self):
         self.held = set()
@@ -20,7 +19,7 @@ class Trip:
         self.has_failed = False
 
     async def free(self, part):
-        if part == "hotel" and not self.has_failed:
+        if part == "hotel":
             self.has_failed = True
             raise ConnectionError
         self.held.remove(part)
@@ -47,7 +46,7 @@ class Trip:
             await context.step("free hotel", self.free, "hotel")
 
     async def cancel(self, scheduler, body, **options):
-        @scheduler.handler(backoff_initial_s=0.01, **options)
+        @scheduler.handler(**options)
         async def trip(context: Context):
             await body(self, context)
 
@@ -110,41 +109,23 @@ def with_deposit(body):
 
 
 BODIES = [gathered, gathered_with_exceptions, grouped, closed_generator, abandoned_generator]
-GROUP_CANCELS_AGAIN = sys.version_info >= (3, 13)
-"""A cancelled `TaskGroup` that raises its tasks' errors also cancels the next await of its own task."""
 
 
 @pytest.mark.parametrize("body", [*BODIES, gathered_and_returned, grouped_and_unwrapped])
-async def test_a_step_that_fails_once_is_retried(scheduler, body):
+async def test_a_step_that_fails_is_recorded(scheduler, body):
     trip = Trip()
-    await trip.cancel(scheduler, body)
-    await eventually(lambda: not trip.held)
-    assert trip.has_failed
-
-
-@pytest.mark.parametrize("body", BODIES)
-async def test_without_a_retry_the_failure_is_recorded_and_the_outer_clean_up_still_runs(scheduler, body):
-    trip = Trip()
-    task = await trip.cancel(scheduler, with_deposit(body), max_attempts=1)
+    task = await trip.cancel(scheduler, body)
     assert ((await record_of(task)).kind, trip.held) == ("failed", {"hotel"})
 
 
-@pytest.mark.parametrize("body", [closed_generator] if GROUP_CANCELS_AGAIN else [grouped, closed_generator])
-async def test_a_failed_step_is_not_retried_once_an_outer_one_has_run(scheduler, body):
+@pytest.mark.parametrize("body", BODIES)
+async def test_the_outer_clean_up_still_runs_after_a_failure(scheduler, body):
     trip = Trip()
     task = await trip.cancel(scheduler, with_deposit(body))
     assert ((await record_of(task)).kind, trip.held) == ("failed", {"hotel"})
 
 
-@pytest.mark.skipif(not GROUP_CANCELS_AGAIN, reason="the outer step isn't interrupted")
-async def test_an_outer_step_that_the_group_interrupts_is_retried_with_the_failed_one(scheduler):
-    trip = Trip()
-    await trip.cancel(scheduler, with_deposit(grouped))
-    await eventually(lambda: not trip.held)
-    assert trip.has_failed
-
-
-async def test_a_failure_that_the_clean_up_itself_collects_is_not_retried(scheduler):
+async def test_a_failure_that_the_clean_up_itself_collects_is_not_recorded(scheduler):
     async def tolerant(trip, context):
         try:
             await confirm_both(trip, context, "hotel")

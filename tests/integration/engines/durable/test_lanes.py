@@ -48,8 +48,8 @@ async def check_clean_up(scheduler, log, wait):
     # Nothing shows that a call has been parked, which takes a tenth of a second.
     await (suspended(task) if wait == "event" else asyncio.sleep(2))
     await task.cancel()
-    await has_step(task, "free")
-    assert log.read_text() == f"freed True {task.id}\n"
+    await has_step(task, "undo")
+    assert log.read_text().splitlines() == (["undone"] if wait == "event" else [f"freed True {task.id}", "undone"])
 
 
 async def check_clean_ups(scheduler, folder):
@@ -66,7 +66,7 @@ async def test_a_function_and_its_children_share_a_process_lane_with_one_slot(tm
 async def test_a_function_and_its_children_share_a_celery_worker_with_one_slot(tmp_path):
     (tmp_path / "redis").mkdir()
     with served_redis(tmp_path / "redis") as redis, Cluster(tmp_path, redis.url, f"l{secrets.token_hex(3)}") as cluster:
-        cluster.configure('handlers = ["refund", "double", "book", "read"]\n')
+        cluster.configure('handlers = ["refund", "double", "book", "read", "undo"]\n')
         shutil.copy(functions.__file__, cluster.away)
         cluster.worker("--app", "functions:app", "--slots", 1)
         async with cluster.scheduler() as scheduler:

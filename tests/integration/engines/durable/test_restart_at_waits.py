@@ -68,9 +68,20 @@ def test_each_wait_causes_one_restart_that_is_no_attempt_and_no_cancellation(app
             finally:
                 assert not context.cancelled
 
-    status = run(app, regular if is_regular else coroutine, *(["approval"] * 2 if kind == "event" else []))
+    events = ["approval"] * 2 if kind == "event" else []
+    status = run(app, regular if is_regular else coroutine, *events, clean_up=False)
 
     assert (status.state, status.attempt, len(starts), effects) == ("succeeded", 1, 3, [1, 1])
+
+
+def test_a_clean_up_around_a_wait_fails_although_its_event_has_come(app):
+    async def function(context: Context):
+        try:
+            await context.wait_for("approval")
+        finally:
+            await context.step("free", int)
+
+    assert "context.on_cancel" in run(app, function, "approval").failure.message
 
 
 @pytest.mark.parametrize("restart_at_waits, state", [(True, "failed"), (False, "succeeded")])

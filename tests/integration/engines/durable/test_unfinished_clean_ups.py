@@ -7,16 +7,15 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from tests.integration.engines.durable import undoing
-from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspended
+from tests.integration.engines.durable.conftest import LIMIT_S, in_state
 from tests.integration.engines.durable.helpers import (
     advance,
     assert_nothing_follows,
-    clean_up_task_of,
     has_step,
     record_of,
 )
 from tests.polling import eventually
-from wsaios import AsyncClient, Context, GiveUp, LaneSpec, Scheduler, errors
+from wsaios import Context, GiveUp, LaneSpec, Scheduler, errors
 from wsaios.cli.common.views import task_fields
 from wsaios.clients import durable
 from wsaios.engines.local.process.lane import ProcessLane
@@ -42,7 +41,7 @@ async def cancel_while_shipping(scheduler, log):
 
 @pytest.mark.parametrize("function", [undoing.coroutine, undoing.regular])
 @pytest.mark.parametrize("lane", [{}, pytest.param({"lane": "process"}, marks=SLOW)])
-async def test_a_failed_clean_up_is_retried_without_repeating_any_other_step(tmp_path, monkeypatch, function, lane):
+async def test_a_failed_clean_up_is_recorded_and_not_retried(tmp_path, monkeypatch, function, lane):
     # On a busy machine, the pool could kill the worker before it has tried to clean up.
     monkeypatch.setattr(ProcessLane, "overdue", lambda *_: None)
     scheduler = with_process_lane(tmp_path)
@@ -51,9 +50,8 @@ async def test_a_failed_clean_up_is_retried_without_repeating_any_other_step(tmp
     async with scheduler:
         task = await cancel_while_shipping(scheduler, log)
         (tmp_path / "released").touch()
-        await clean_up_task_of(scheduler, task)
-        assert (await task.status()).unfinished_clean_up is None
-    assert log.read_text().splitlines() == ["hold", "ship", "refund", "free failed", "free"]
+        assert (await record_of(task)).kind == "failed"
+    assert log.read_text().splitlines() == ["hold", "ship", "refund", "free failed"]
 
 
 @pytest.mark.slow
@@ -98,22 +96,6 @@ async def test_a_clean_up_that_gives_up_in_the_first_step_is_recorded_until_its_
     assert (await task.status()).unfinished_clean_up is None
 
 
-async def test_task_show_advises_replaying_a_clean_up_task_that_has_failed(scheduler):
-    @scheduler.handler(max_attempts=2, **SHORT_BACKOFF)
-    async def book(context: Context):
-        try:
-            await context.step("hold", asyncio.sleep, 0)
-            await context.step("ship", asyncio.Event().wait)
-        finally:
-            await context.step("free", int, "not a number")
-
-    task = await scheduler.submit("book")
-    await has_step(task, "hold")
-    await task.cancel()
-    record = await record_of(task)
-    assert f"wsaios task replay {record.clean_up_task}" in "\n".join(task_fields(await task.status()))
-
-
 async def test_a_record_is_deleted_with_its_task(scheduler, monkeypatch):
     @scheduler.handler(backoff_initial_s=1e6, backoff_max_s=1e6)
     async def book(context: Context):
@@ -136,60 +118,18 @@ async def test_a_record_is_deleted_with_its_task(scheduler, monkeypatch):
     assert not await records_after_pruning()
 
 
-async def test_a_clean_up_that_fails_after_its_gather_has_returned_is_retried(scheduler):
-    effects = []
-
-    async def free():
-        effects.append("free")
-        if effects.count("free") == 1:
-            raise ConnectionError
-
-    async def book_seat(context):
-        try:
-            await context.step("hold", effects.append, "hold")
-            await context.step("ship", asyncio.Event().wait)
-        finally:
-            await context.step("free", free)
-
-    @scheduler.handler(**SHORT_BACKOFF)
-    async def book(context: Context):
-        await asyncio.gather(context.wait_for("never"), book_seat(context))
-
-    task = await scheduler.submit("book")
-    await has_step(task, "hold")
-    await task.cancel()
-    await has_step(task, "free")
-    assert effects == ["hold", "free", "free"]
-
-
-async def test_the_steps_inside_a_replayed_step_are_not_missed(scheduler):
-    @scheduler.handler()
-    async def book(context: Context):
-        await context.step("outer", context.step, "inner", asyncio.sleep, 0)
-        await context.wait_for("approval")
-
-    task = await scheduler.submit("book")
-    await has_step(task, "outer/inner")
-    await suspended(task)
-    await task.cancel()
-    await clean_up_task_of(scheduler, task)
-    assert (await task.status()).unfinished_clean_up is None
-
-
 def add_hanging_clean_up(scheduler, effects, **options):
-    """Register a function that is cancelled in its own code, and whose clean-up hangs the first time."""
+    """Register a function that is cancelled in its own code, and whose clean-up hangs."""
 
     async def free():
         effects.append("free")
-        if effects.count("free") == 1:
-            await asyncio.Event().wait()
+        await asyncio.Event().wait()
 
     @scheduler.handler(**options)
     async def book(context: Context):
         await context.step("hold", effects.append, "hold")
         try:
-            if "waiting" not in effects:
-                effects.append("waiting")
+            effects.append("waiting")
             await asyncio.Event().wait()
         finally:
             await context.step("free", free)
@@ -197,14 +137,13 @@ def add_hanging_clean_up(scheduler, effects, **options):
 
 @pytest.mark.slow
 @pytest.mark.regression
-async def test_a_clean_up_that_times_out_is_retried(scheduler):
+async def test_a_clean_up_that_times_out_is_recorded(scheduler):
     effects = []
     add_hanging_clean_up(scheduler, effects, timeout_s=3, **SHORT_BACKOFF)
     task = await scheduler.submit("book")
     await eventually(lambda: "waiting" in effects)
     await task.cancel()
-    await clean_up_task_of(scheduler, task)
-    assert effects == ["hold", "waiting", "free", "free"]
+    assert ((await record_of(task)).kind, effects) == ("failed", ["hold", "waiting", "free"])
 
 
 async def test_a_clean_up_that_a_shutdown_interrupts_is_recorded_after_the_restart(tmp_path):
@@ -218,17 +157,12 @@ async def test_a_clean_up_that_a_shutdown_interrupts_is_recorded_after_the_resta
         await eventually(lambda: "free" in effects)
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as second:
         status = await eventually(lambda: second.status(task.id), lambda status: status.unfinished_clean_up)
-    assert status.unfinished_clean_up.kind == "not_run"
+    assert status.unfinished_clean_up.kind == "failed"
 
 
-@pytest.mark.parametrize("cancellations, missed", [(1, None), (2, ("free",))])
-async def test_a_clean_up_step_that_is_itself_cancelled_has_not_finished(scheduler, cancellations, missed):
-    tries = []
-
+async def test_a_clean_up_step_that_is_itself_cancelled_has_not_finished(scheduler):
     async def free():
-        tries.append("free")
-        if len(tries) <= cancellations:
-            raise asyncio.CancelledError
+        raise asyncio.CancelledError
 
     @scheduler.handler()
     async def book(context: Context):
@@ -241,41 +175,38 @@ async def test_a_clean_up_step_that_is_itself_cancelled_has_not_finished(schedul
     task = await scheduler.submit("book")
     await has_step(task, "hold")
     await task.cancel()
-    await clean_up_task_of(scheduler, task)
-    record = (await task.status()).unfinished_clean_up
-    assert (len(tries), record and record.steps) == (2, missed)
+    assert (await record_of(task)).kind == "failed"
 
 
-@pytest.mark.parametrize(
-    "steps_after_deploy, missed",
-    [
-        (["hold", "charge"], None),
-        (["charge"], ("hold",)),
-        (["hold", "check", "charge"], ("charge", "approval")),
-        (["hold", "charge", "check"], ("approval",)),
-        ([], ()),
-    ],
-)
-async def test_a_replay_that_stops_early_names_the_steps_that_it_missed(scheduler, steps_after_deploy, missed):
-    steps = ["hold", "charge"]
-    effects = []
+@pytest.mark.parametrize("place", ["before the block", "inside the block"])
+async def test_a_retry_that_is_cancelled_before_it_gets_back_to_its_last_step_is_recorded(scheduler, place):
+    stopped = asyncio.Event()
 
-    @scheduler.handler()
+    async def stop_in_retry(context, here):
+        if context.attempt > 1 and here == place:
+            stopped.set()
+            await asyncio.Event().wait()
+
+    @scheduler.handler(**SHORT_BACKOFF)
     async def book(context: Context):
-        for name in steps:
-            await context.step(name, effects.append, name)
-        if steps:
-            await context.wait_for("approval")
+        await context.step("outer", context.step, "inner", int)
+        await stop_in_retry(context, "before the block")
+        try:
+            await context.step("hold", int)
+            await stop_in_retry(context, "inside the block")
+        except asyncio.CancelledError:
+            await context.step("free", int)
+            raise
+        raise ConnectionError
 
-    task = await scheduler.submit("book")
-    await has_step(task, "charge")
-    await suspended(task)
-    steps[:] = steps_after_deploy
+    task = await scheduler.submit("book", order_key="seat")
+    await stopped.wait()
     await task.cancel()
-    await clean_up_task_of(scheduler, task)
-    record = (await task.status()).unfinished_clean_up
-    assert (record and record.steps) == missed
-    assert effects == ["hold", "charge"]
+    if place == "before the block":
+        assert (await record_of(task)).kind == "not_run"
+    else:
+        await assert_nothing_follows(scheduler, task)
+        await has_step(task, "free")
 
 
 async def cancel_between_steps(scheduler, body, **options):
@@ -388,9 +319,9 @@ def own_check(context, step, work):
     [
         (forward_steps, ["charge", "undo"]),
         (child, ["undo"]),
-        (finally_block, ["stop", "release", "undo"]),
-        (with_block, ["stop", "release", "undo"]),
-        (except_block, ["stop", "release", "undo"]),
+        (finally_block, ["stop", "undo"]),
+        (with_block, ["stop", "undo"]),
+        (except_block, ["stop", "release", "ship"]),
         (caught_failure, ["failing", "undo"]),
         (hold_before_try, ["reserve", "release", "undo"]),
         (inner_steps, ["reserve", "charge", "undo"]),
@@ -430,13 +361,6 @@ def fallback(_context, step, work):
         step("ship")
 
 
-def checks_and_fails(context, step, work):
-    work()
-    if context.cancelled:
-        step("stop")
-        int("declined")
-
-
 def no_further_step(_context, _step, work):
     work()
 
@@ -446,30 +370,14 @@ def no_further_step(_context, _step, work):
     [
         (last_step, ["charge"], "not_run"),
         (fallback, ["charge", "ship"], "not_run"),
-        (failure_in_finally, ["failing"], "failed"),
-        (checks_and_fails, ["stop"], "failed"),
+        (failure_in_finally, ["failing"], "not_run"),
+        (finally_block, ["stop", "undo"], "not_run"),
         (no_further_step, [], "not_run"),
     ],
 )
-async def test_a_regular_function_whose_clean_up_no_replay_can_find_is_recorded(scheduler, body, expected, kind):
+async def test_a_regular_function_that_goes_on_unaware_of_its_cancellation_is_recorded(scheduler, body, expected, kind):
     task, effects = await cancel_between_steps(scheduler, body)
     assert (effects, (await record_of(task)).kind) == (expected, kind)
-
-
-def forward_step_fails(_context, step, work):
-    try:
-        work()
-        step("failing")
-    finally:
-        step("release")
-
-
-def own_code_fails(_context, step, work):
-    try:
-        work()
-        int("declined")
-    finally:
-        step("release")
 
 
 def checks_and_raises(context, _step, work):
@@ -495,11 +403,10 @@ def checks_and_raises_before_finally(context, step, work):
         step("release")
 
 
-def converts_without_clean_up(_context, step, work):
+def converts_without_clean_up(context, _step, work):
     work()
     try:
-        step("charge")
-        step("ship")
+        context.blocking.call("ship", "order")
     except asyncio.CancelledError as error:
         raise LookupError from error
 
@@ -507,40 +414,16 @@ def converts_without_clean_up(_context, step, work):
 @pytest.mark.parametrize(
     "body, expected",
     [
-        (forward_step_fails, ["failing", "release"]),
-        (own_code_fails, ["release"]),
         (checks_and_raises, []),
         (checks_in_a_helper_and_raises, []),
         (checks_and_raises_before_finally, ["release"]),
-        (converts_without_clean_up, ["charge"]),
+        (converts_without_clean_up, []),
     ],
 )
 async def test_a_regular_function_may_end_with_an_exception_that_is_not_its_clean_ups(scheduler, body, expected):
     task, effects = await cancel_between_steps(scheduler, body)
     await assert_nothing_follows(scheduler, task)
     assert effects == expected
-
-
-async def test_the_retry_of_a_regular_functions_clean_up_gets_the_result_of_its_last_step(scheduler):
-    effects = []
-
-    def free(seat):
-        effects.append(f"free {seat}")
-        if len(effects) == 1:
-            raise ConnectionError
-
-    def body(context, step, work):
-        if not effects:
-            work()
-        seat = context.blocking.step("reserve", lambda: 7)
-        try:
-            step("print")
-        finally:
-            context.blocking.step("free", free, seat)
-
-    task, _ = await cancel_between_steps(scheduler, body)
-    await clean_up_task_of(scheduler, task)
-    assert effects == ["free 7", "free 7"]
 
 
 async def cancel_and_raise(scheduler, ending, *, has_step_to_undo):
@@ -589,148 +472,12 @@ async def test_a_clean_up_that_fails_outside_steps_is_recorded_and_not_retried(s
     assert (record.kind, record.clean_up_task, effects) == ("failed", None, ["refund"])
 
 
-@pytest.mark.parametrize("has_cause", [False, True])
-async def test_a_clean_up_task_that_raises_outside_a_step_is_retried(scheduler, has_cause):
-    refunds = []
-
-    @scheduler.handler(**SHORT_BACKOFF)
-    async def book(context: Context):
-        await context.step("hold", asyncio.sleep, 0)
-        try:
-            await context.wait_for("approval")
-        except asyncio.CancelledError as error:
-            if context.cancelled:
-                refunds.append("tried")
-                if len(refunds) == 1 and has_cause:
-                    raise ConnectionError("the bank is down") from error
-                if len(refunds) == 1:
-                    raise ConnectionError("the bank is down")  # noqa: B904
-            raise
-
-    task = await scheduler.submit("book")
-    await suspended(task)
-    await task.cancel()
-    await clean_up_task_of(scheduler, task)
-    assert refunds == ["tried", "tried"]
-
-
-async def in_executor(work):
-    await asyncio.get_running_loop().run_in_executor(None, work)
-
-
-async def cancel_outside_steps(scheduler, awaits, *, in_own_task):
-    """Cancel a coroutine in `awaits`, and let its clean-up fail once. Return the task and the tries of the clean-up."""
-    tries = []
-    began = asyncio.Event()
-
-    async def free():
-        tries.append("free")
-        if len(tries) == 1:
-            raise ConnectionError
-
-    @scheduler.handler(**SHORT_BACKOFF)
-    async def book(context: Context):
-        await context.step("hold", asyncio.sleep, 0)
-        try:
-            began.set()
-            await awaits()
-        finally:
-            clean_up = context.step("free", free)
-            await (asyncio.gather(clean_up) if in_own_task else clean_up)
-
-    task = await scheduler.submit("book")
-    await began.wait()
-    await task.cancel()
-    return task, tries
-
-
-@pytest.mark.parametrize("in_thread", [asyncio.to_thread, in_executor])
-async def test_a_failed_clean_up_is_not_retried_if_that_would_start_a_thread_again(scheduler, in_thread):
-    released = threading.Event()
-    try:
-        task, tries = await cancel_outside_steps(scheduler, lambda: in_thread(released.wait), in_own_task=False)
-        record = await record_of(task)
-    finally:
-        released.set()
-    assert (record.kind, record.clean_up_task, tries) == ("failed", None, ["free"])
-
-
-async def waits_in_a_group():
-    async with asyncio.TaskGroup() as group:
-        group.create_task(asyncio.Event().wait())
-
-
-WAITS = [
-    lambda: asyncio.sleep(LIMIT_S),
-    lambda: asyncio.Queue().get(),
-    lambda: asyncio.wait_for(asyncio.Event().wait(), LIMIT_S),
-    lambda: asyncio.wait([asyncio.Future()]),
-    waits_in_a_group,
-]
-
-
-@pytest.mark.parametrize("in_own_task", [False, True])
-@pytest.mark.parametrize("awaits", WAITS)
-async def test_a_failed_clean_up_is_retried_if_the_coroutine_was_only_waiting(scheduler, awaits, in_own_task):
-    task, tries = await cancel_outside_steps(scheduler, awaits, in_own_task=in_own_task)
-    await clean_up_task_of(scheduler, task)
-    assert tries == ["free", "free"]
-
-
 @pytest.mark.parametrize("body, expected", [(no_further_step, []), (failure_in_finally, ["failing"])])
 async def test_a_running_function_with_nothing_to_undo_leaves_no_record(scheduler, capfd, body, expected):
     task, effects = await cancel_between_steps(scheduler, body, clean_up=False)
     await assert_nothing_follows(scheduler, task)
     assert effects == expected
     assert "clean-up" not in capfd.readouterr().err
-
-
-@pytest.mark.usefixtures("no_parking")
-async def test_a_suspended_function_with_nothing_to_undo_gets_no_clean_up_task_but_its_child_does(scheduler):
-    @scheduler.handler()
-    async def book(context: Context):
-        try:
-            await context.wait_for("paid")
-        finally:
-            await context.step("free", int)
-
-    @scheduler.handler(clean_up=False)
-    async def trip(context: Context):
-        await context.call("flight", "book")
-
-    async def both_are_suspended():
-        return len(await scheduler.tasks(["pending"])) == 2
-
-    task = await scheduler.submit("trip", order_key="seat")
-    await eventually(both_are_suspended)
-    await task.cancel()
-    scheduler.add_handler("next", lambda: None)
-    await (await scheduler.submit("next", order_key="seat")).result(LIMIT_S)
-    assert [status.handler for status in await scheduler.tasks() if status.cleans_up] == ["book"]
-
-
-@pytest.mark.parametrize("is_added_late", [False, True])
-@pytest.mark.parametrize("options, clean_up_tasks", [([False], 0), ([False, True], 1)])
-async def test_a_cancellation_without_a_scheduler_follows_the_last_schedulers_option(
-    tmp_path, options, clean_up_tasks, is_added_late
-):
-    async def book(context: Context):
-        await context.step("hold", int)
-        await context.wait_for("paid")
-
-    url = f"sqlite:///{tmp_path}/work.db"
-    for clean_up in options:
-        scheduler = Scheduler(url, grace_s=0)
-        if not is_added_late:
-            scheduler.add_handler("book", book, clean_up=clean_up)
-        async with scheduler:
-            if is_added_late:
-                scheduler.add_handler("book", book, clean_up=clean_up)
-            task = await scheduler.submit("book")
-            await in_state(task, "pending")
-    async with AsyncClient(url) as client:
-        await client.cancel(task.id)
-        assert len([status for status in await client.tasks() if status.cleans_up]) == clean_up_tasks
 
 
 async def test_clean_up_must_be_a_boolean(scheduler):

@@ -61,7 +61,7 @@ async def test_a_waiting_function_holds_no_slot_memory_attempt_or_timeout(schedu
 async def test_a_suspension_runs_no_step_of_a_finally_block(scheduler):
     ran = []
 
-    @scheduler.handler()
+    @scheduler.handler(clean_up=False)
     async def careful(context: Context):
         try:
             async with asyncio.TaskGroup() as group:

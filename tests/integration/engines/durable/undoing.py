@@ -1,4 +1,4 @@
-"""Functions whose clean-up fails once. They are in a module, so that a worker process can import them."""
+"""Functions that clean up after a cancellation. They are in a module, so that a worker process can import them."""
 
 import asyncio
 import time
@@ -13,10 +13,8 @@ def note(log, effect):
 
 
 def free(log):
-    if "free failed" not in Path(log).read_text():
-        note(log, "free failed")
-        raise ConnectionError("the seat service is down")
-    note(log, "free")
+    note(log, "free failed")
+    raise ConnectionError("the seat service is down")
 
 
 async def ship(log):

@@ -1,6 +1,7 @@
 """A retry with `keep_steps` continues durable functions, and a plain one says that they start over."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
@@ -45,13 +46,9 @@ class Shop:
 
     async def waiter(self, name, context: Context):
         await context.step("charge", self.charge, name, context.key("charge"))
-        try:
+        async with context.on_cancel("refund", "refund") if name == "undoes" else nullcontext():
             if self.is_broken:
                 await context.wait_for("never")
-        except asyncio.CancelledError:
-            if name == "undoes":
-                await context.step("refund", self.refund)
-            raise
 
     @property
     def names(self):
@@ -66,7 +63,7 @@ def shop():
 @pytest.fixture
 async def scheduler(url, shop):
     async with Scheduler(url) as started:
-        for handler in (shop.order, shop.unstored, shop.waiter, shop.check):
+        for handler in (shop.order, shop.unstored, shop.waiter, shop.check, shop.refund):
             started.add_handler(handler.__name__, handler, max_attempts=1)
         yield started
 
@@ -158,7 +155,10 @@ async def test_a_cancelled_run_continues_its_child(scheduler, shop):
 
 async def test_a_function_that_cleaned_up_is_refused_unless_it_is_named_to_start_over(scheduler, shop):
     run, task = await failed_beside(scheduler, shop, "undoes")
-    await eventually(lambda: scheduler.task_steps(task), lambda steps: "refund" in [view.name for view in steps])
+    await eventually(
+        lambda: scheduler.task_steps(task),
+        lambda steps: ("refund", "succeeded") in [(view.name, view.state) for view in steps],
+    )
     shop.is_broken = False
     with pytest.raises(errors.NotPossible, match=r"'undoes' cannot continue.*'refund'"):
         await run.retry(keep_steps=True)
@@ -168,16 +168,14 @@ async def test_a_function_that_cleaned_up_is_refused_unless_it_is_named_to_start
     assert shop.names == ["a", "refund", "undoes", "undoes"]
 
 
-async def test_a_function_does_not_continue_beside_its_running_clean_up(scheduler, shop):
+async def test_a_function_does_not_continue_beside_its_running_undo(scheduler, shop):
     shop.refund_may_end.clear()
     run, _ = await failed_beside(scheduler, shop, "undoes")
     await eventually(lambda: "refund" in shop.names)
     shop.is_broken = False
-    await run.retry(keep_steps=True)
-    await eventually(run.steps, lambda steps: any(view.state == "succeeded" for view in steps))
+    with pytest.raises(errors.NotPossible, match="its clean-up ran the step 'refund'"):
+        await run.retry(keep_steps=True)
     shop.refund_may_end.set()
-    with pytest.raises(errors.RunFailed, match="its clean-up ran the step 'refund'"):
-        await run.result(60)
 
 
 async def test_a_function_continues_on_the_latest_version_only_if_its_step_is_unchanged(scheduler, shop):

@@ -12,7 +12,7 @@ from weakref import WeakSet
 import pydantic
 import pytest
 
-from tests.integration.engines.durable.conftest import LIMIT_S, suspended
+from tests.integration.engines.durable.conftest import LIMIT_S
 from tests.integration.engines.durable.helpers import has_step
 from tests.integration.sdk.agents.helpers import (
     approvals_of,
@@ -361,7 +361,7 @@ async def test_a_regular_handler_cleans_up_with_marked_tools(scheduler):
         with durable(context):
             note("held")
             try:
-                step(approval=True)(note.__wrapped__)("paid")
+                context.blocking.call("paid", "absent")
             except asyncio.CancelledError:
                 if context.cancelled:
                     note("freed")
@@ -370,7 +370,7 @@ async def test_a_regular_handler_cleans_up_with_marked_tools(scheduler):
                 raise
 
     task = await start(scheduler, handler)
-    await suspended(task)
+    await has_step(task, "paid", "waiting")
     await task.cancel()
     await has_step(task, "done")
     assert effects == ["held", "freed", "told"]

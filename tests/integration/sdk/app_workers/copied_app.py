@@ -125,18 +125,3 @@ class Holding:
 
 scheduler.add_model("holding", Holding, batch_size=1, pool_size=2)
 scheduler.cron("0 0 1 1 *", "double", {"number": 1}, name="new_year")
-
-
-@scheduler.handler(keep_slot=True)
-async def book(name: str, context: wsaios.Context, *, waits: bool = True):
-    """Hold a seat, and then wait for a model or else work outside steps."""
-    await context.step("hold", log_call, "seat-held")
-    try:
-        if waits:
-            await context.call("answer", "model/holding", {"prompt": name})
-        log_call(name)
-        await asyncio.Event().wait()
-    except asyncio.CancelledError:
-        if context.cancelled:
-            await context.step("free", log_call, "seat-freed")
-        raise

@@ -76,7 +76,7 @@ def _new_scheduler(url):
     for name, function in {"echo": echo, "hold": hold, "agent": _agent}.items():
         scheduler.add_handler(name, function)
     scheduler.add_handler("fail", _fail, max_attempts=1)
-    scheduler.add_handler("ask_approval", _ask_approval, max_attempts=1)
+    scheduler.add_handler("ask_approval", _ask_approval, delivery="at_most_once")
     return scheduler
 
 

@@ -51,12 +51,18 @@ async def order(name: str, context):
 
 
 @scheduler.handler(max_attempts=1)
+async def release(name: str):
+    await second_time(name)
+
+
+@scheduler.handler(max_attempts=1)
 async def book(name: str, context):
-    await context.step("hold", CHARGES.append, name)
-    try:
-        await context.sleep("wait", 86_400)
-    finally:
-        await context.step("release", second_time, name)
+    async with context.on_cancel("release", release, {"name": name}):
+        try:
+            await context.step("hold", CHARGES.append, name)
+            await asyncio.Event().wait()
+        finally:
+            await context.step("refund", int, "not a number")
 
 
 @scheduler.handler(lane="narrow")

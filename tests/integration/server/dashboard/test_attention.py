@@ -142,35 +142,36 @@ def test_failed_tasks_are_listed_until_the_suggested_command_has_replayed_them(s
 
 
 @pytest.mark.parametrize("chinese", [False, True])
-def test_a_failed_clean_up_is_listed_until_it_is_replayed(served, page, chinese):
+def test_a_failed_clean_up_and_a_failed_undo_are_listed(served, page, chinese):
     key = served.new_key(unique(), "operator")
     http = served.client(key)
     booking = submit(http, "book", {"name": unique()})
-    until(
-        lambda: ok(http.get(f"/tasks/{booking}")), lambda task: task["state"] == "pending" and "sleep" in task["reason"]
-    )
+    until(lambda: ok(http.get(f"/tasks/{booking}/steps"))["items"], lambda steps: len(steps) == 2)
     ok(http.post(f"/tasks/{booking}/cancel"))
     t = open_page(page, key, "#/", chinese=chinese)
     failed = entry(page, "clean_up")
     expect(failed).to_contain_text("book 有 1 次清理失败" if chinese else f"book has 1 clean-up that failed: {booking}")
     assert ok(served.client(served.new_key(unique(), "viewer")).get("/clean-ups"))["items"] == []
-    _, *replay = shlex.split(failed.locator("code").last.inner_text())
+    failed_undo = entry(page, "failed_tasks")
+    _, *replay = shlex.split(failed_undo.locator("code").last.inner_text())
 
     failed.get_by_role("link", name=t("Show")).click()
-    expect(page.locator("tbody a")).to_have_text([booking, replay[-1]])
+    expect(page.locator("tbody a")).to_have_text([booking])
     page.goto("#/tasks")
-    states = [t("failed"), t("Clean-up task"), t("cancelled"), t("The clean-up didn't finish")]
+    states = [t("failed"), t("Undo"), t("cancelled"), t("The clean-up didn't finish")]
     expect(page.locator("tbody .badge")).to_have_text(states)
     page.goto(f"#/tasks/{booking}")
     expect(page.locator("main")).to_contain_text(
-        "执行清理的任务没有成功" if chinese else "its clean-up did not succeed"
+        "清理时抛出异常或超时" if chinese else "its clean-up raised an exception"
     )
-    page.get_by_role("link", name=replay[-1]).click()
-    expect(page.locator("dl div", has_text=t("Cleans up"))).to_contain_text(booking)
+    undo = page.locator('article[data-kind="undo"]')
+    expect(undo).to_contain_text(t("Undo"))
+    undo.locator(f'a[href="#/tasks/{replay[-1]}"]').click()
+    expect(page.locator("dl div", has_text=t("Undoes"))).to_contain_text(booking)
 
     page.goto("#/")
-    expect(failed).to_be_visible()
+    expect(failed_undo).to_be_visible()
     run(served, *replay)
-    expect(failed).to_have_count(0)
-    listed = run(served, "task", "list", "--handler", "book")
-    assert re.search(rf"{replay[-1]} +succeeded +book .* clean-up of {booking}", listed)
+    expect(failed_undo).to_have_count(0)
+    listed = run(served, "task", "list", "--handler", "release")
+    assert re.search(rf"{replay[-1]} +succeeded +release .* undo of {booking}", listed)

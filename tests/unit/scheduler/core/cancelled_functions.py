@@ -1,18 +1,34 @@
-"""Start a durable function on a rig, stop it, and find its clean-up tasks."""
+"""Start a durable function on a rig, stop it, and read what is recorded about it."""
 
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.functions.durable import StepRecord
-from wsaios.kernel.ports.durable_events import WriteStep
-from wsaios.kernel.ports.events import Act, Scope
+from wsaios.kernel.functions.clean_ups import UNFINISHED, decode_unfinished
+from wsaios.kernel.functions.durable import StepRecord, StepWait, end_of
+from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WatchStep, WriteStep
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.events import Act, Reported, Scope
+from wsaios.kernel.ports.ledger import RecordsBetween
 from wsaios.kernel.tasks.task import NewTask
 
 
-def after_a_step(**options):
-    rig = Rig()
+def after_a_step(rig=None, **options):
+    rig = rig or Rig()
     rig.submit(NewTask("echo", b"{}", **options))
+    task, fence = started(rig)
+    rig.step(WriteStep(None, task, fence, StepRecord("hold", "step", "succeeded"), 0))
+    return rig, task, fence
+
+
+def started(rig):
+    """Let the latest call read its steps, and return its task and fence."""
     [attempt] = rig.works.pop().attempts
-    rig.step(WriteStep(None, attempt.task, attempt.fence, StepRecord("hold", "step", "succeeded"), 0))
-    return rig, attempt.task, attempt.fence
+    rig.step(ReadSteps(None, attempt.task, attempt.fence, ""))
+    return attempt.task, attempt.fence
+
+
+def suspend(rig, task, fence, kind="wait_for", *, reports_clean_up=True):
+    child = NewTask("absent", b"{}") if kind == "call" else None
+    rig.step(WatchStep("wait", task, fence, StepWait("paid", kind, "paid", 60), child))
+    rig.step(Suspend(None, task, fence, ["paid"], (), reports_clean_up, "" if child else "paid"))
 
 
 def act(rig, task, *verbs):
@@ -20,5 +36,14 @@ def act(rig, task, *verbs):
         rig.step(Act(None, verb, Scope("task", task)))
 
 
-def clean_ups(rig):
-    return [attempt for work in rig.works for attempt in work.attempts if attempt.cleans]
+def end_call(rig, task, fence, *entries, verdict=Verdict.CANCELLED, **fields):
+    rig.step(Reported(None, [Ended(task, fence, verdict, failed_steps=entries, **fields)]))
+
+
+def records(rig, collection=UNFINISHED):
+    found = []
+    query = RecordsBetween(collection, "", end_of(""), 100, descending=False, now_us=rig.now_us)
+    rig.core.take((), rig.now_us)
+    rig.core.table.ask(query, lambda answer: found.extend(answer.records))
+    rig.step()
+    return [decode_unfinished(record.value) for record in found]

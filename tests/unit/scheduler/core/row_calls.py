@@ -6,7 +6,6 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.batches.batch_definition import BatchDefinition, put_definition, stop_of
 from wsaios.kernel.costs.usage import Spend
 from wsaios.kernel.functions.durable import StepWait
-from wsaios.kernel.functions.stop_report import StopReport
 from wsaios.kernel.ports.durable_events import WatchStep
 from wsaios.kernel.ports.engine import Cause, Ended, Verdict
 from wsaios.kernel.ports.events import Act, DefineBatch, LookedUp, OpenBatch, Reported, Scope, SealBatch, StageRows
@@ -73,7 +72,7 @@ class RowCalls(Rig):
     def fail(self, attempt, cause=Cause.NONE, *, step=None):
         """Fail an attempt. A row fails with the exception of its `step`."""
         verdict = Verdict.FAILED if step is None else Verdict.GIVEN_UP
-        steps = () if step is None else StopReport(failed=(step,)).encode()
+        steps = () if step is None else (step,)
         failure = Failure("HTTPError", "refused")
         self.report(Ended(attempt.task, attempt.fence, verdict, failure=failure, cause=cause, failed_steps=steps))
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, clean_ups
+from tests.unit.scheduler.core.cancelled_functions import after_a_step
 from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.functions.durable import StepRecord, StepWait
-from wsaios.kernel.ports.durable_events import ReadSteps, Suspend, WatchStep, WriteStep
+from wsaios.kernel.ports.durable_events import ReadSteps, WatchStep, WriteStep
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Reported
 from wsaios.kernel.tasks.task import Failure, NewTask
@@ -98,17 +98,6 @@ def test_an_attempt_that_ends_while_its_steps_are_read_is_told_so():
     )
     rig.land(rig.launch())
     assert rig.replies["read"] is None
-
-
-def test_the_steps_of_a_cancelled_task_say_nothing_about_those_of_its_clean_up():
-    rig, task, fence = after_a_step()
-    act(rig, task, "cancel")
-    rig.step(Suspend(None, task, fence, ["paid"]))
-    rig.step(Reported(None, [Ended(task, fence, Verdict.CANCELLED, failed_steps=("\x1eclean-up left",))]))
-    (clean_up,) = clean_ups(rig)
-    ref = clean_up.task, clean_up.fence
-    rig.step(ReadSteps("read", *ref, ""))
-    assert asks_for(rig, ref, "new")
 
 
 def test_a_step_can_end_while_its_function_is_not_running():

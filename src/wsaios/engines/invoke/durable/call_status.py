@@ -17,9 +17,8 @@ class CallStatus:
     Attributes:
         task, ref: The number of the call's task, and that number with the attempt's fence.
         call: The engine's record of the call.
-        connection: The current connection. A call that cleans up in memory replaces its first one.
-        only_cleans_up: The task is a clean-up task, which replays a cancelled function to run its clean-up.
-        cleaning_up: The function is handling the cancellation of its task.
+        connection: The current connection. A call that cleans up replaces its first one.
+        cleaning_up: The scheduler has confirmed that the task is cancelled, and still takes its steps.
         finishing: The function has ended. Running steps may finish, but only the steps inside them may begin.
         restarting: `restart_after_each_step` is stopping the function, to start it again.
         active: The kind of each step that is in progress, by stored name.
@@ -31,7 +30,6 @@ class CallStatus:
         self.call = call
         self._connect = partial(Connection, leader, attempts, call)
         self.connection = self._first_connection = self.connect()
-        self.only_cleans_up = bool(attempts[0].cleans)
         self.cleaning_up = False
         self.finishing = False
         self.restarting = False
@@ -41,6 +39,16 @@ class CallStatus:
     def cancelled(self) -> bool:
         """Whether the function should stop for good, rather than for a suspension."""
         return self.cleaning_up or (self.call.cancelled and not self.connection.suspended)
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the attempt is over, for whatever reason."""
+        return self.cleaning_up or self.call.cancelled or self.connection.over
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether the attempt is over because the call has asked to be suspended."""
+        return self.connection.suspended and self.is_stopped
 
     @property
     def runs_normally(self) -> bool:

@@ -1,9 +1,7 @@
 """Find the steps whose exceptions a function did not catch."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple, TypeVar
-
-from wsaios.kernel.functions.stop_report import EMPTY_REPORT, StopReport
 
 E = TypeVar("E", bound=BaseException)
 ORIGIN: Final = "__wsaios_step__"
@@ -17,14 +15,12 @@ class Origin(NamedTuple):
         steps: If the function does not catch it, those of these steps that have failed run again.
         final: Another attempt of the task would not help.
         handled: The function ran another step after it got the exception.
-        stop: What else the call reports if this exception ends it, such as the steps that it has interrupted.
     """
 
     task: int
     steps: Collection[str]
     final: bool
     handled: bool = False
-    stop: StopReport = EMPTY_REPORT
 
 
 def from_step(error: E, origin: Origin) -> E:
@@ -62,14 +58,6 @@ def causes(error: BaseException) -> Iterator[BaseException]:
             left += (
                 [current.__context__] if current.__context__ is not None and not is_handled(current.__context__) else []
             )
-
-
-def report_of(task_origins: Iterable[Origin]) -> StopReport:
-    """Return the report of a call that has ended with an exception from these origins."""
-    report = EMPTY_REPORT
-    for origin in task_origins:
-        report = report.merge(origin.stop).merge(StopReport(failed=tuple(origin.steps)))
-    return report
 
 
 def is_handled(error: BaseException) -> bool:

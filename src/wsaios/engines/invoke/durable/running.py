@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any, Final
 
 from wsaios.engines.invoke.durable.order import let_others_react
@@ -10,6 +11,7 @@ from wsaios.kernel.functions.durable import StepRecord
 
 Outcome = StepRecord | BaseException
 _CHECK_S: Final = 0.1
+_STOP_CHECK_S: Final = 0.01
 
 
 class RunningSteps:
@@ -24,13 +26,16 @@ class RunningSteps:
 
     def __init__(self) -> None:
         self.tasks: dict[str, asyncio.Task[Outcome]] = {}
+        self._calls: set[StepCall] = set()
+        """The calls of the running steps, and those whose threads have outlasted their steps."""
         self._left: list[asyncio.Task[Outcome]] = []
         self._failures: set[asyncio.Task[None]] = set()
 
     async def run(self, name: str, call: StepCall, work: Coroutine[Any, Any, Outcome]) -> Outcome:
         """Await `work`, which calls the step's function and stores its outcome. It may outlast a cancellation."""
         self.tasks[name] = task = asyncio.create_task(work)
-        task.add_done_callback(lambda _: self.tasks.pop(name))
+        self._calls.add(call)
+        task.add_done_callback(lambda _: self._forget(name, call))
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
@@ -60,3 +65,23 @@ class RunningSteps:
         """Cancel the steps that are still running when the call ends."""
         for task in self.tasks.values():
             task.cancel()
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a step, or the thread of one that has been cancelled, is still running."""
+        return bool(self.tasks) or any(map(_is_in_thread, list(self._calls)))
+
+    async def wait_until_idle(self) -> None:
+        """Return once `is_busy` is false. A timeout or a shutdown can't stop a thread, so it doesn't end this wait."""
+        while self.is_busy:
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(_STOP_CHECK_S)
+
+    def _forget(self, name: str, call: StepCall) -> None:
+        del self.tasks[name]
+        if not _is_in_thread(call):
+            self._calls.remove(call)
+
+
+def _is_in_thread(call: StepCall) -> bool:
+    return call.in_thread is not None and call.in_thread.running()

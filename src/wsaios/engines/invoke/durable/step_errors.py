@@ -1,6 +1,6 @@
 """Prepare the exceptions that steps raise, so that a retry or a replay knows which steps to run again."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 
 from wsaios.engines.invoke.durable.call_status import CallStatus
@@ -9,7 +9,6 @@ from wsaios.engines.invoke.durable.raised import RaisedErrors
 from wsaios.engines.invoke.durable.running import RunningSteps
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.durable import StepKind, StepRecord
-from wsaios.kernel.functions.stop_report import StopReport
 
 
 class StepErrors:
@@ -39,10 +38,6 @@ class StepErrors:
         """
         beside = [active_name for active_name, kind in self._status.active.items() if final or kind == "step"]
         return Origin(self._status.task, self._raised.failing([name, *beside]), final)
-
-    def add_interrupted(self, error: BaseException, names: Iterable[str]) -> None:
-        """Record on an exception the steps that it has interrupted."""
-        from_step(error, Origin(self._status.task, (), final=False, stop=StopReport(interrupted=tuple(names))))
 
     def converted(self, name: str, source: str, convert: Callable[[], Any]) -> Any:
         """Return `convert()`. If that fails, raise a final error that names `source`, where the type was given."""

@@ -4,7 +4,7 @@ import asyncio
 import contextvars
 import inspect
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ class StepCall:
     Attributes:
         interruptible: A cancellation would stop it. That is not so while it runs in a thread, or once it has returned.
         cancelled: The function no longer waits for it, so it must not begin anything.
+        in_thread: The call of a regular function, once it has been handed to a thread.
     """
 
     def __init__(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
@@ -28,6 +29,7 @@ class StepCall:
         self._kwargs = kwargs
         self.interruptible = True
         self.cancelled = False
+        self.in_thread: Future[Any] | None = None
 
     async def run(self) -> Any:
         """Await a coroutine function, or run a plain one in a thread so that it does not block other calls."""
@@ -38,9 +40,9 @@ class StepCall:
             if inspect.iscoroutinefunction(self.function):
                 return await self.function(*self._args, **self._kwargs)
             self.interruptible = False
-            loop = asyncio.get_running_loop()
             executor = CALLER.get() or _threads()
-            value = await loop.run_in_executor(executor, contextvars.copy_context().run, self._in_thread)
+            self.in_thread = executor.submit(contextvars.copy_context().run, self._in_thread)
+            value = await asyncio.wrap_future(self.in_thread)
             if not inspect.isawaitable(value):
                 return value
             self.interruptible = True

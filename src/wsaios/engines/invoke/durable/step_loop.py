@@ -11,7 +11,6 @@ from queue import SimpleQueue
 from typing import Any, Final, ParamSpec, TypeVar
 
 from wsaios.engines.invoke.blocking import CALLER, is_on_event_loop
-from wsaios.engines.invoke.durable.stopping.finally_blocks import remember_callers
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -80,7 +79,6 @@ async def on_calling_loop(work: Callable[[], Awaitable[T]]) -> T:
 
 
 def _submit(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T]]) -> Future[T]:
-    remember_callers()
     return asyncio.run_coroutine_threadsafe(_while_handling(sys.exception(), work), loop)
 
 

@@ -141,3 +141,9 @@ BEGIN
     VALUES (1, id, id, 1, 0, true, now_us, given_body, parents);
 END
 $$;
+
+-- The unfinished clean-up tasks, which the next leader fails and counts in its log (scheduler/core/durable/old_clean_up_tasks.py).
+INSERT INTO fact (component, key, value, version, changed_us)
+SELECT 'clean_ups', 'upgrade', json_agg(id), 1, (SELECT clock_us FROM owner) FROM live
+WHERE json_typeof(replace(body::text, E'\\u0000', E'\\u0020')::json #> '{26,17}') = 'array'
+HAVING count(*) > 0;

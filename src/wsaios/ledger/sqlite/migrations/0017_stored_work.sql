@@ -60,3 +60,9 @@ WHERE EXISTS (SELECT 1 FROM capped) OR EXISTS (SELECT 1 FROM notice)
     OR EXISTS (SELECT 1 FROM record WHERE collection = 'durable.late');
 
 DELETE FROM fact WHERE component = 'durable' AND value ->> 'kind' IN ('usage', 'budget');
+
+-- The unfinished clean-up tasks, which the next leader fails and counts in its log (scheduler/core/durable/old_clean_up_tasks.py).
+INSERT INTO fact (component, key, value, version, changed_us)
+SELECT 'clean_ups', 'upgrade', ids, 1, (SELECT clock_us FROM owner) FROM (
+    SELECT json_group_array(id) AS ids FROM live WHERE json_type(body, '$[26][17]') = 'array'
+) WHERE ids <> '[]';

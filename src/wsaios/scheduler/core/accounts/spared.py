@@ -76,8 +76,8 @@ class SparedWork:
         for work, is_new in unchecked:
             if isinstance(work, Batch):
                 self._mark_batch(work, lineages.inherited(lineage_in(work.meta)).spared_from)
-            # Skip a task that has left memory, and a durable function's clean-up (`cleans`), which gets no mark here.
-            elif table.tasks.get(work.id) is work and not (work.body.durable and work.body.durable.cleans):
+            # Skip a task that has left memory, and an undo, which gets no mark here.
+            elif table.tasks.get(work.id) is work and not (work.body.durable and work.body.durable.undoes):
                 lineage = lineages.of(work)
                 self._mark_task(work, (lineages.inherited(lineage) if is_new else lineage).spared_from)
 

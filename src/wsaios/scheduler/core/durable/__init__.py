@@ -1,1 +1,1 @@
-"""Durable functions: their steps, waits, children and clean-ups."""
+"""Durable functions: their steps, waits, children and undos."""

@@ -4,8 +4,8 @@ Each commit that changes a queue also asks for its first task, which then gets t
 
 A finished task *keeps* the turn while some of its code may still run, so that the next task does not overlap with it.
 
-That includes a durable function that has ended with *open steps*: its children have yet to be cancelled. If it was
-cancelled while suspended, it may also need a *clean-up*, a new task that runs code such as its ``finally`` blocks.
+That includes a durable function that has ended with *open steps*: its children have yet to be cancelled, or its
+undos have yet to be submitted.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,7 +17,7 @@ from wsaios.kernel.costs.accounts import Lineage
 from wsaios.kernel.ids import encode
 from wsaios.kernel.states import State
 from wsaios.kernel.storage.record import RecordChange
-from wsaios.kernel.tasks.order_keys import KEPT_TURNS, QUEUES, queue_in, queue_name
+from wsaios.kernel.tasks.order_keys import KEPT_TURNS, QUEUES, Behind, queue_in, queue_name
 from wsaios.kernel.tasks.task import Body, Flag, Task
 from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.state.lineages import Lineages
@@ -33,9 +33,9 @@ class KeptTurn(msgspec.Struct):
     That is a call which was cancelled or has timed out, of the task itself or of work that it has started.
 
     Attributes:
-        has_open_steps: It is a durable function with open steps. Its clean-up, if any, has yet to be submitted.
+        has_open_steps: It is a durable function with open steps.
         calls: The attempts that kept the turn when it was stored. A new leader adopts those that workers still run.
-        below: The tasks below it that have open steps themselves, or that clean up after such a task.
+        below: The tasks below it that have open steps themselves, or that are the undos of such a task.
         entry_key: The key of the task's record in its queue.
     """
 
@@ -74,17 +74,17 @@ class OrderQueues:
         self._has_changed_fact = bool(self._changed_queues)
         self.active = bool(self._changed_queues or self._kept_turns)
 
-    def join(self, task_id: int, body: Body, tenant: str, cleans_up: int = 0) -> None:
+    def join(self, task_id: int, body: Body, tenant: str, behind: Behind | None = None) -> None:
         """Put a task at the end of its queue. The caller makes it pending.
 
-        A task that `cleans_up` after a cancelled one goes directly behind it, if that one still keeps the turn.
+        An undo goes directly `behind` its cancelled task instead, if that one still keeps the turn.
         """
         table = self._table
         turn = body.turn
         assert turn is not None
-        if (kept := self._kept_turns.get(cleans_up)) is not None:
+        if behind is not None and (kept := self._kept_turns.get(behind.task)) is not None:
             # The suffix makes it sort directly after the cancelled task.
-            turn.position = kept.entry_key.partition("/")[2] + "+"
+            turn.position = kept.entry_key.partition("/")[2] + f"+{behind.place:09d}"
         else:
             number = table.ids.one(table.now_us)
             table.id_high = max(table.id_high, number)
@@ -131,18 +131,22 @@ class OrderQueues:
                 self._unstored_turns.add(keeper_id)
 
     def reopen_steps(self, task_id: int) -> None:
-        """Keep a finished function's turn until the next `steps_closed`, because it may yet get a clean-up."""
+        """Keep a finished function's turn until the next `steps_closed`."""
         if (kept := self._kept_turns.get(task_id)) is not None:
             kept.has_open_steps = True
             self._unstored_turns.add(task_id)
 
     def steps_closed(self, task_id: int) -> None:
-        """Note that a finished function's children have been cancelled, and that its clean-up has been submitted."""
+        """Note that a finished function's children have been cancelled, and that its undos have been submitted."""
+        if (kept := self._kept_turns.get(task_id)) is not None:
+            kept.has_open_steps = False
+            self._unstored_turns.add(task_id)
+        self.release_turns_above(task_id)
+
+    def release_turns_above(self, task_id: int) -> None:
+        """Reverse `keep_turns_above`."""
         for keeper_id, kept in self._kept_turns.items():
-            if keeper_id == task_id:
-                kept.has_open_steps = False
-                self._unstored_turns.add(keeper_id)
-            elif task_id in kept.below:
+            if task_id in kept.below:
                 kept.below.remove(task_id)
                 self._unstored_turns.add(keeper_id)
 

@@ -24,7 +24,7 @@ from wsaios.kernel.ports.events import Act, OnlyState, Replayed, Scope, Token
 from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, QueryResult
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.tasks.parked import Parked
-from wsaios.kernel.tasks.task import Batch, BatchState, Flag, Outcome, Task, lane_of
+from wsaios.kernel.tasks.task import Batch, BatchState, Failure, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, is_finished
@@ -131,6 +131,17 @@ class TaskControl:
         if task.state == State.RUNNING:
             self._table.cancel_attempt(task)
         self._table.close(task, State.CANCELLED, reason, fence=True)
+
+    def fail(self, task: Task, failure: Failure) -> None:
+        """Fail an unfinished task for good, whatever its state. A running attempt is asked to stop."""
+        table = self._table
+        if task.state == State.RUNNING:
+            table.cancel_attempt(task)
+        elif task.state in {State.RETRYING, State.PAUSED}:
+            # A task can't fail in these states.
+            table.move(task, State.READY)
+            table.executor.offer(task, table.shards[task.shard])
+        table.close(task, State.FAILED, str(failure), failure=failure, fence=True)
 
     def cancel_ahead(self) -> tuple[frozenset[str], frozenset[str]]:
         """Cancel the in-memory tasks that a sweep in progress would reach later, so that they do not run meanwhile.

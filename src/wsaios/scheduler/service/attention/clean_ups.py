@@ -51,11 +51,11 @@ async def unfinished_clean_ups(
 
 
 async def clean_up_items(reads: AsyncReads, now_us: int, tenant: str) -> list[AttentionItem]:
-    """Describe the recent records, with one item for those that share a handler, a kind and a remedy."""
+    """Describe the recent records, with one item for those that share a handler and a kind."""
     records = await unfinished_clean_ups(reads, now_us, requests.ListUnfinishedCleanUps(tenant, "", _MAX_DESCRIBED))
-    groups: dict[tuple[str, str, bool], list[UnfinishedCleanUp]] = defaultdict(list)
+    groups: dict[tuple[str, str], list[UnfinishedCleanUp]] = defaultdict(list)
     for record in sorted(records, key=lambda record: record.at, reverse=True):
-        groups[record.handler, record.kind, _is_replayable(record)].append(record)
+        groups[record.handler, record.kind].append(record)
     is_complete = len(records) < _MAX_DESCRIBED
     items = [_item_of(group, is_complete=is_complete) for group in groups.values()]
     if not is_complete:
@@ -84,16 +84,8 @@ def _item_of(group: list[UnfinishedCleanUp], *, is_complete: bool) -> AttentionI
     what = f"{first.handler} has {count} {_OUTCOMES[first.kind]}: {', '.join(task_ids)}"
     if len(group) > len(named):
         what += f" and {len(group) - len(named):,} more"
-    if _is_replayable(first):
-        clean_up_tasks = " ".join(record.clean_up_task or "" for record in named)
-        remedy = f"fix the cause, and replay the clean-up tasks with `wsaios task replay {clean_up_tasks}`"
-    else:
-        remedy = f"check the steps with `wsaios task show {first.task}`, and undo by hand what is left"
+    remedy = f"check the steps with `wsaios task show {first.task}`, and undo by hand what is left"
     return AttentionItem("clean_up", what, f"{_LISTING}; {remedy}", first.handler, task_ids)
-
-
-def _is_replayable(record: UnfinishedCleanUp) -> bool:
-    return record.kind == "failed" and record.clean_up_task is not None
 
 
 def _key_in(cursor: str) -> str:

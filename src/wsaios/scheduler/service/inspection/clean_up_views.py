@@ -10,8 +10,11 @@ from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 
 def cleaned_task(body: Body) -> str | None:
-    """Return the id of the cancelled task whose clean-up this task runs, if any."""
-    return None if body.durable is None or body.durable.cleans is None else encode(body.durable.cleans.task)
+    """Return the id of the cancelled task that this task undoes, if any."""
+    if body.durable is None:
+        return None
+    task_id = body.durable.undoes if body.durable.cleans is None else body.durable.cleans.task
+    return encode(task_id) if task_id else None
 
 
 async def unfinished_clean_up(reads: AsyncReads, outcome: Outcome | None) -> UnfinishedCleanUp | None:

@@ -136,14 +136,14 @@ class TranscriptReader:
     async def _entries(self, task: TaskView, steps: list[Listed]) -> list[tuple[Listed, TranscriptStep]]:
         """Pair each step with its entry, which has all but the messages of a child task."""
         finished = task.outcome is not None
-        child_ids = [listed.step.child for listed in steps if listed.step.kind == "call"]
+        child_ids = [listed.step.child for listed in steps if listed.step.kind in {"call", "undo"}]
         children = await self._reads.tasks_by_id(child_ids) if child_ids else []
         handlers = {child.row.id: child.shard.handler for child in children}
         entries = []
         for listed in steps:
             step = listed.step
-            entry = entry_of(listed, await step_view(step, self._inspector.accounts, ended=finished), finished=finished)
-            if step.kind == "call":
+            entry = entry_of(listed, await step_view(step, self._inspector, ended=finished), finished=finished)
+            if step.kind in {"call", "undo"}:
                 entry = replace(entry, handler=handlers.get(step.child))
             elif step.kind == "call_many" and (batch := await self._reads.batch(step.child)):
                 row_ids = islice(walk([IdRange(*bounds) for bounds in batch.ranges]), _LINKED_ROWS)

@@ -1,4 +1,4 @@
-"""Unfinished clean-ups are grouped by handler and remedy, and a tenant gets only its own."""
+"""Unfinished clean-ups are grouped by handler and kind, and a tenant gets only its own."""
 
 from datetime import UTC, datetime
 
@@ -20,15 +20,12 @@ def add(rig, task, kind="failed", clean_up_task=None, tenant="a"):
     return record
 
 
-@pytest.mark.parametrize(
-    "kind, clean_up_task, command",
-    [("failed", "task_9", "replay task_9"), ("failed", None, "show "), ("incomplete", "task_9", "show ")],
-)
-async def test_only_a_clean_up_task_that_has_failed_is_to_be_replayed(kind, clean_up_task, command):
+@pytest.mark.parametrize("kind, clean_up_task", [("failed", "task_9"), ("not_run", None), ("incomplete", "task_9")])
+async def test_the_remedy_is_to_check_the_cancelled_task(kind, clean_up_task):
     rig = Rig()
     add(rig, 1, kind, clean_up_task)
     (item,) = await listed(rig)
-    assert f"`wsaios task {command}" in item.remedy
+    assert f"`wsaios task show {encode(1)}`" in item.remedy
     assert item.what.endswith(f": {encode(1)}")
     assert item.what.startswith("book has 1 clean-up that")
 

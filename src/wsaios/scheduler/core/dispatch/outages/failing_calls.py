@@ -11,7 +11,6 @@ import msgspec
 
 from wsaios.kernel.batches.batch_definition import Stop, definition_of
 from wsaios.kernel.functions.durable import AccountError
-from wsaios.kernel.functions.stop_report import decode_stop
 from wsaios.kernel.ports.engine import Cause, Ended
 from wsaios.kernel.providers.stored_response import stored_response
 from wsaios.kernel.states import State
@@ -162,5 +161,4 @@ def _raised_account_errors(task: Task, report: Ended) -> list[AccountError]:
     durable = task.body.durable
     if durable is None or not durable.refused_steps:
         return []
-    failed_steps = decode_stop(report.failed_steps).failed
-    return [error for name, error in durable.refused_steps.items() if name in failed_steps]
+    return [error for name, error in durable.refused_steps.items() if name in report.failed_steps]

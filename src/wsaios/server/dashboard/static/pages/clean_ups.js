@@ -18,7 +18,6 @@ export const cleanUpList = (page) =>
       [t("Handler"), (record) => record.handler],
       [t("Tenant"), (record) => record.tenant],
       [t("Time"), (record) => moment(record.at)],
-      [t("Clean-up task"), (record) => link("tasks", record.clean_up_task)],
       [t("Details"), (record) => serverText(record.reason), "text"],
     ],
     otherwise: empty(t("No clean-up has been left unfinished in the last seven days.")),

@@ -27,11 +27,7 @@ export const cleanUpCard = (unfinished) =>
       [t("Steps to check"), unfinished.steps.join(", ")],
       [t("Clean-up task"), workLink(unfinished.clean_up_task)],
     ),
-    note(
-      unfinished.kind === "failed" && unfinished.clean_up_task
-        ? t("Fix the cause, and replay the clean-up task.")
-        : t("Check the steps below, and undo by hand what is left."),
-    ),
+    note(t("Check the steps below, and undo by hand what is left.")),
   );
 
 export function argumentsCard(answer) {

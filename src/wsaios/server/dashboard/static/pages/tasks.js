@@ -52,7 +52,7 @@ const latency = (task) => duration(secondsBetween(task.accepted_at, task.ended_a
 export const tasksInState = (states) => `#/tasks?state=${states}&model_calls=true`;
 
 function briefDetails({ failure, note, reason, cleans_up }) {
-  if (cleans_up && !failure) return [t("Cleans up"), " ", workLink(cleans_up)];
+  if (cleans_up && !failure) return [t("Undoes"), " ", workLink(cleans_up)];
   const format = (words) => shortened(words, 80);
   return failureText(failure, { format }) || format(note ?? "") || serverText(reason, { format });
 }
@@ -61,7 +61,7 @@ function stateCell({ state, cleans_up, unfinished_clean_up }) {
   const tag = (words, tone) => h("span", { class: "badge", "data-state": tone }, words);
   return [
     badge(state),
-    cleans_up && tag(t("Clean-up task"), "cancelled"),
+    cleans_up && tag(t("Undo"), "cancelled"),
     unfinished_clean_up && tag(t("The clean-up didn't finish"), "failed"),
   ];
 }
@@ -125,7 +125,7 @@ const taskFacts = (task, batch) =>
     [t("Priority"), task.priority],
     [t("Attempts"), task.attempt || null],
     [t("Parent"), workLink(task.parent)],
-    [t("Cleans up"), workLink(task.cleans_up)],
+    [t("Undoes"), workLink(task.cleans_up)],
     [t("Batch"), link("batches", task.batch)],
     [batch && hasParts(batch) ? t("Part") : t("Row"), task.row],
     [t("Submitted"), moment(task.accepted_at)],

@@ -23,6 +23,7 @@ export const kindName = (kind) =>
     call_many: t("Batch"),
     sleep: t("Sleep"),
     wait_for: t("Event"),
+    undo: t("Undo"),
   })[kind] ?? kind;
 
 /** Return the state to show. The ledger says that a step waits for its child, even while the child runs. */

@@ -3,7 +3,7 @@ import { h } from "../../lib/dom.js";
 import { duration, sum } from "../../lib/format.js";
 import { costOf, kindName, stateOf } from "./entries.js";
 
-const WAITS = new Set(["approval", "wait_for", "sleep"]);
+const WAITS = new Set(["approval", "wait_for", "sleep", "undo"]);
 const MIN_PAUSE_MS = 1000;
 
 /** Return the periods in which none of these intervals is open. They must be in order of their start. */

@@ -1,0 +1,114 @@
+"""Apply what stopped calls report about their clean-ups.
+
+A function has a clean-up if it begins a step, or reads `Context.cancelled`, while it handles its `CancelledError`.
+That code can't run once the function has left memory. So one that shows a clean-up as it is suspended for a sleep or
+an event fails, and one that shows none is *checked*: cancelling it before its next call leaves no doubt.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.functions.clean_ups import CleanUpReport, report_in
+from wsaios.kernel.ports.engine import Ended, Verdict
+from wsaios.kernel.ports.ledger import QueryResult
+from wsaios.kernel.states import State
+from wsaios.kernel.tasks.task import Body, Failure, Task
+from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.durable.unfinished import Unfinished
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.control import TaskControl
+
+_MAX_ERROR_CHARS: Final = 500
+_CLEANS_UP_AT_WAIT: Final = (
+    "the function begins a step or reads context.cancelled in an except or finally block around the wait {wait!r}. "
+    "It leaves memory while it waits, so that block can't run after a cancellation. Store the undo first, with "
+    '`async with context.on_cancel("name", handler, arguments):` around the work and the wait. If the block has '
+    "nothing to undo, pass clean_up=False to the handler. Then replay the task"
+)
+
+
+def has_steps(body: Body) -> bool:
+    """Return whether a task's current function has reached a step."""
+    durable = body.durable
+    return durable is not None and (
+        durable.reached_step or bool(durable.retry) or durable.stored_stage == len(body.then)
+    )
+
+
+def latest_calls(body: Body) -> tuple[int, int]:
+    """Return the fences of a task's latest call and of the one before it, with 0 for none."""
+    fences = (fence for state, _, fence, _ in reversed(body.history) if state == State.RUNNING)
+    return next(fences, 0), next(fences, 0)
+
+
+class CleanUpChecks:
+    """Takes the reports of calls that end after their attempts are over.
+
+    `note_report` gets those of cancelled tasks, as the call's end, its report and its exception.
+    """
+
+    def __init__(
+        self,
+        table: TaskTable,
+        store: Store,
+        control: TaskControl,
+        unfinished: Unfinished,
+        note_report: Callable[[Ended, CleanUpReport | None, str], None],
+    ) -> None:
+        self._table = table
+        self._store = store
+        self._control = control
+        self._unfinished = unfinished
+        self._note_report = note_report
+        # Each end comes with the `Reservation.long_wait` of its call.
+        self._ends: list[tuple[Ended, str]] = []
+
+    def call_ended(self, end: Ended) -> None:
+        """Keep a call's end for `run`, because the cancellation of its task may not have been processed yet."""
+        reservation = self._table.executor.slots.reservation((end.task, end.fence))
+        was_suspended = reservation is not None and reservation.unwinding
+        # A suspension marks the function as checked at once, which saves a write in the usual case.
+        if not was_suspended or CleanUpReport.SKIPPED in end.failed_steps:
+            self._keep(end, "" if reservation is None else reservation.long_wait)
+
+    def _keep(self, end: Ended, long_wait: str) -> None:
+        self._ends.append((end, long_wait))
+        self._table.active.functions = True
+
+    def run(self) -> bool:
+        """Apply the reports that have arrived, and return whether there were any."""
+        ends = self._ends
+        self._ends = []
+        for end, long_wait in ends:
+            report = report_in(end.failed_steps)
+            has_error = end.failure is not None and end.verdict != Verdict.CANCELLED
+            error = storable(str(end.failure)[:_MAX_ERROR_CHARS]) if has_error else ""
+            self._note_report(end, report, error)
+            if report is None:
+                continue
+            if (task := self._table.tasks.get(end.task)) is not None:
+                self._check(task, end.fence, report, long_wait)
+            else:
+                self._store.ask([self._store.tasks_query([end.task])], partial(self._loaded, end, report, long_wait))
+        return bool(ends)
+
+    def _loaded(self, end: Ended, report: CleanUpReport, long_wait: str, answer: QueryResult) -> None:
+        if (task := self._store.unfinished_task(answer, end.task)) is not None:
+            self._check(task, end.fence, report, long_wait)
+        elif answer.tasks:
+            # It has ended since the query.
+            self._keep(end, long_wait)
+
+    def _check(self, task: Task, fence: int, report: CleanUpReport, long_wait: str) -> None:
+        """Record whether a call of an unfinished task has shown a clean-up, and fail the task if it must not."""
+        durable = task.body.durable
+        call, earlier_call = latest_calls(task.body)
+        if durable is None or (call != fence and report != CleanUpReport.SKIPPED):
+            return
+        has_not_moved = report == CleanUpReport.REPLAYING and durable.checked_fence == earlier_call
+        durable.checked_fence = fence if has_not_moved or report == CleanUpReport.FINISHED else None
+        self._table.touch(task)
+        if long_wait and self._unfinished.may_clean_up(self._table.shards[task.shard].handler):
+            self._control.fail(task, Failure("InvalidInput", _CLEANS_UP_AT_WAIT.format(wait=long_wait)))

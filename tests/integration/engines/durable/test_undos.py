@@ -1,0 +1,297 @@
+"""`Context.on_cancel`: what is checked on entry, what a cancellation runs, and what a replay then does."""
+
+import asyncio
+import threading
+from contextlib import nullcontext, suppress
+
+import pytest
+
+from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspended
+from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, run, twice
+from tests.polling import eventually
+from wsaios import Context, errors
+
+
+@pytest.fixture
+def effects(scheduler):
+    """The effects of the handler ``free``, which fails for the seat ``stuck``."""
+    done = []
+
+    @scheduler.handler(max_attempts=1)
+    async def free(seat: str):
+        if seat == "stuck":
+            raise ConnectionError("the seat service is down")
+        done.append(f"free {seat}")
+
+    return done
+
+
+def add_booking(scheduler, effects):
+    @scheduler.handler()
+    async def book(context: Context, seat: str):
+        async with context.on_cancel("free", "free", {"seat": seat}):
+            await context.step("hold", effects.append, f"hold {seat}")
+            await context.wait_for("paid")
+        await context.wait_for("flown")
+
+
+async def test_the_cancelled_task_and_its_undo_link_to_each_other(scheduler, effects):
+    add_booking(scheduler, effects)
+    task = await scheduler.submit("book", {"seat": "7A"}, tenant="acme")
+    await suspended(task)
+    await has_step(task, "free", "open")
+    await task.cancel()
+    await has_step(task, "free")
+    undo, *_ = await task.steps()
+    status = await scheduler.status(undo.child)
+    assert (undo.kind, status.cleans_up, status.tenant) == ("undo", task.id, "acme")
+    entry, *_ = await task.transcript()
+    assert (entry.kind, entry.handler, entry.child) == ("undo", "free", undo.child)
+    assert effects == ["hold 7A", "free 7A"]
+    assert (await task.status()).unfinished_clean_up is None
+
+
+async def test_a_failed_undo_needs_attention(scheduler, effects):
+    add_booking(scheduler, effects)
+    task = await scheduler.submit("book", {"seat": "stuck"})
+    await suspended(task)
+    await task.cancel()
+    await has_step(task, "free", "failed")
+    undo, *_ = await task.steps()
+    assert undo.error == "ConnectionError: the seat service is down"
+    assert [(item.kind, item.work) for item in await scheduler.attention()] == [("failed_tasks", [undo.child])]
+
+
+async def test_a_block_that_has_ended_is_not_undone(scheduler, effects):
+    add_booking(scheduler, effects)
+    task = await scheduler.submit("book", {"seat": "7A"}, order_key="seat")
+    await task.signal("paid")
+    await has_step(task, "free", "closed")
+    await suspended(task)
+    await task.cancel()
+    await assert_nothing_follows(scheduler, task)
+
+
+async def test_a_new_start_neither_reopens_an_undo_nor_closes_one_that_an_exception_left_open(scheduler, effects):
+    async def function(context):
+        for seat in ("1", "2"):
+            with suppress(LookupError):
+                async with context.on_cancel("free", "free", {"seat": seat}):
+                    if seat == "2":
+                        raise LookupError
+
+    twice(scheduler, function)
+    task = await scheduler.submit("twice")
+    await task.result(LIMIT_S)
+    assert [(step.name, step.state) for step in await task.steps()] == [("free", "closed"), ("free#2", "open")]
+    assert not effects
+
+
+@pytest.mark.usefixtures("effects")
+@pytest.mark.parametrize(
+    "handler, arguments, options, words",
+    [
+        ("fre", {"seat": "7A"}, {}, "no handler is named 'fre'"),
+        (print, {"seat": "7A"}, {}, "not registered as a handler"),
+        ("model/chat", {}, {}, "can't undo anything"),
+        ("free", {"set": "7A"}, {}, "seat"),
+        ("free", {"seat": object()}, {}, "arguments"),
+        ("free", {"seat": "7A"}, {"delay_s": 5}, "delay_s"),
+        ("free", {"seat": "7A"}, {"order_key": "a"}, "order_key"),
+        ("free", {"seat": "7A"}, {"stream": True}, "stream"),
+    ],
+)
+async def test_a_mistake_fails_the_task_before_the_block_begins(scheduler, handler, arguments, options, words):
+    entries = []
+
+    @scheduler.handler()
+    async def book(context: Context):
+        entries.append("start")
+        async with context.on_cancel("free", handler, arguments, **options):
+            entries.append("block")
+
+    with pytest.raises(errors.TaskFailed, match=words):
+        await run(scheduler, "book")
+    assert entries == ["start"]
+
+
+async def test_a_cancelled_function_cannot_close_its_undo(scheduler, effects):
+    began = asyncio.Event()
+
+    @scheduler.handler()
+    async def book(context: Context):
+        async with context.on_cancel("free", "free", {"seat": "7A"}):
+            with suppress(asyncio.CancelledError):
+                began.set()
+                await asyncio.Event().wait()
+        effects.append("after the block")
+
+    task = await scheduler.submit("book")
+    await began.wait()
+    await task.cancel()
+    await has_step(task, "free")
+    assert effects == ["free 7A"]
+
+
+@pytest.mark.parametrize("where", ["step", "given-up step", "child's step", "row's step", "child"])
+async def test_an_undo_waits_for_the_thread_that_does_the_work(scheduler, effects, where):
+    released = threading.Event()
+
+    def hold():
+        effects.append("begin")
+        released.wait(LIMIT_S)
+        effects.append("hold")
+
+    async def holder(context: Context):
+        await context.step("hold", hold)
+
+    @scheduler.handler()
+    async def book(context: Context):
+        async with context.on_cancel("free", "free", {"seat": "7A"}):
+            if where == "step":
+                await holder(context)
+            elif where == "given-up step":
+                holding = asyncio.create_task(holder(context))
+                await eventually(lambda: effects)
+                holding.cancel()
+                await context.wait_for("paid")
+            elif where == "row's step":
+                await context.call_many("hold", "holder", [{}])
+            else:
+                await context.call("hold", "hold" if where == "child" else "holder")
+
+    scheduler.add_handler("hold", hold)
+    scheduler.add_handler("holder", holder)
+    scheduler.add_handler("other", lambda: None)
+    task = await scheduler.submit("book")
+    try:
+        await eventually(lambda: effects)
+        if where == "given-up step":
+            await suspended(task)
+        await task.cancel()
+        for _ in range(10):
+            await run(scheduler, "other")
+    finally:
+        released.set()
+    await has_step(task, "free")
+    assert effects == ["begin", "hold", "free 7A"]
+
+
+async def test_a_replay_must_wait_for_the_undo_and_then_begin_at_its_block(scheduler, effects):
+    add_booking(scheduler, effects)
+    task = await scheduler.submit("book", {"seat": "7A"})
+    await suspended(task)
+    await scheduler.pause("all")
+    await task.cancel()
+    await has_step(task, "free", "waiting")
+    with pytest.raises(errors.NotPossible, match="could undo the new work"):
+        await scheduler.replay(task.id, from_step="free")
+    await scheduler.resume("all")
+    await has_step(task, "free")
+    await scheduler.replay(task.id)
+    with pytest.raises(errors.TaskFailed, match="Replay it from 'free'"):
+        await task.result(LIMIT_S)
+    await scheduler.replay(task.id, from_step="free")
+    await has_step(task, "paid", "waiting")
+    await task.cancel()
+    await has_step(task, "free")
+    assert effects == ["hold 7A", "free 7A", "hold 7A", "free 7A"]
+
+
+async def test_a_replay_from_inside_a_block_that_had_ended_opens_its_undo_again(scheduler, effects):
+    add_booking(scheduler, effects)
+    task = await scheduler.submit("book", {"seat": "7A"})
+    await task.signal("paid")
+    await has_step(task, "flown", "waiting")
+    await task.cancel()
+    await scheduler.replay(task.id, from_step="hold")
+    await has_step(task, "free", "open")
+
+
+async def test_a_repeated_name_does_not_stand_for_the_undo_of_another_item(scheduler, effects):
+    seats = ["1", "2"]
+
+    async def function(context):
+        for seat in seats:
+            async with context.on_cancel("free", "free", {"seat": seat}):
+                await context.step(f"hold {seat}", effects.append, seat)
+        seats[1] = "3"
+
+    twice(scheduler, function)
+    with pytest.raises(errors.TaskFailed, match="'free#2' shares its name"):
+        await run(scheduler, "twice")
+    assert effects == ["1", "2"]
+
+
+async def in_except(context):
+    try:
+        await context.wait_for("paid")
+    except asyncio.CancelledError:
+        if context.cancelled:
+            await context.step("free", int)
+        raise
+
+
+async def in_finally(context):
+    try:
+        await context.wait_for("paid")
+    finally:
+        await context.step("free", int)
+
+
+async def shielded(context):
+    try:
+        await context.wait_for("paid")
+    finally:
+        await asyncio.shield(context.step("free", int))
+
+
+async def in_branch(context):
+    await asyncio.gather(context.wait_for("other"), in_finally(context))
+
+
+def regular(context):
+    try:
+        context.blocking.wait_for("paid")
+    finally:
+        context.blocking.step("free", int)
+
+
+@pytest.mark.parametrize("function", [in_except, in_finally, shielded, in_branch, regular])
+async def test_a_clean_up_around_a_wait_fails_there(scheduler, function):
+    scheduler.add_handler("book", function)
+    with pytest.raises(errors.TaskFailed, match=r"async with context\.on_cancel"):
+        await run(scheduler, "book")
+
+
+async def test_a_replay_continues_the_function_once_it_is_fixed(scheduler, effects):
+    is_fixed = False
+
+    @scheduler.handler()
+    async def book(context: Context):
+        async with context.on_cancel("undo", "free", {"seat": "7A"}) if is_fixed else nullcontext():
+            await context.step("hold", effects.append, "hold")
+            await (context.wait_for("paid") if is_fixed else in_finally(context))
+
+    task = await scheduler.submit("book")
+    await in_state(task, "failed")
+    is_fixed = True
+    await scheduler.replay(task.id)
+    await suspended(task)
+    await task.cancel()
+    await has_step(task, "undo")
+    assert effects == ["hold", "free 7A"]
+
+
+async def test_code_without_steps_may_run_in_finally_around_a_wait(scheduler):
+    @scheduler.handler()
+    async def book(context: Context):
+        try:
+            await context.wait_for("paid")
+        finally:
+            context.progress(1)
+
+    task = await scheduler.submit("book", order_key="seat")
+    await in_state(task, "pending")
+    await task.cancel()
+    await assert_nothing_follows(scheduler, task)

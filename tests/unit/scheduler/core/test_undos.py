@@ -1,0 +1,165 @@
+"""When the open undos of a cancelled task are submitted, and with what."""
+
+import json
+
+import pytest
+
+from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, end_call, records, started, suspend
+from wsaios.kernel.functions.clean_ups import NO_CLEAN_UP_TASKS, CleanUpReport
+from wsaios.kernel.functions.durable import CleanUp, Durable, StepRecord, StepWait
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.durable_events import WatchStep, WriteStep
+from wsaios.kernel.ports.engine import Freed, Verdict
+from wsaios.kernel.ports.events import Act, Reported, Scope
+from wsaios.kernel.states import State
+from wsaios.kernel.tasks.task import Failure, NewTask, Options
+from wsaios.scheduler.core.durable.cancelled_functions import calls_of_cancelled_functions
+
+FAILURE = Failure("OSError", "the service is down")
+
+
+def open_undo(rig, task, fence, name):
+    undo = NewTask("echo", b'"%s"' % name.encode(), options=Options(max_attempts=1))
+    rig.step(WatchStep(None, task, fence, StepWait(name, "undo", "echo", polls=True), undo))
+
+
+def running_undos(rig):
+    """Return the calls that have started since this was last called, by the names of their undos."""
+    attempts = [attempt for work in rig.works for attempt in work.attempts]
+    rig.works.clear()
+    return {
+        json.loads(rig.ledger.tables.payloads[attempt.task].data): (attempt.task, attempt.fence) for attempt in attempts
+    }
+
+
+def run_undos(rig, verdict=Verdict.SUCCEEDED):
+    """End each call as it starts, check that none runs beside another, and return their names."""
+    names = []
+    while calls := running_undos(rig):
+        [(name, call)] = calls.items()
+        names.append(name)
+        end_call(rig, *call, verdict=verdict, result=b"null", failure=FAILURE)
+    return names
+
+
+def facts(rig):
+    return [key for key, (text, _) in rig.ledger.tables.facts.items() if key[0] == "cancelled_function" and text]
+
+
+@pytest.mark.parametrize("verdict", [Verdict.SUCCEEDED, Verdict.FAILED])
+@pytest.mark.parametrize("order_key", ["", "seat"])
+def test_open_undos_run_one_by_one_and_newest_first_once_the_call_has_ended(order_key, verdict):
+    rig, task, fence = after_a_step(order_key=order_key)
+    for name in ("b", "closed", "c", "a"):
+        open_undo(rig, task, fence, name)
+    rig.step(WriteStep(None, task, fence, StepRecord("closed", "undo", "succeeded"), 0))
+    if order_key:
+        rig.submit(NewTask("echo", b'"next"', order_key=order_key))
+    act(rig, task, "cancel")
+    assert not rig.works
+    end_call(rig, task, fence, CleanUpReport.UNKNOWN)
+    assert run_undos(rig, verdict) == ["a", "c", "b", *(["next"] if order_key else [])]
+    assert not records(rig)
+    assert not facts(rig)
+
+
+def test_a_task_that_fails_runs_no_undo_until_its_replay_is_cancelled():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    end_call(rig, task, fence, verdict=Verdict.GIVEN_UP, failure=FAILURE)
+    assert not rig.works
+    act(rig, task, "replay")
+    _, fence = started(rig)
+    act(rig, task, "cancel")
+    end_call(rig, task, fence)
+    assert run_undos(rig) == ["free"]
+
+
+def test_a_replay_before_the_call_has_ended_keeps_the_undo_open():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    act(rig, task, "cancel", "replay")
+    _, later_fence = started(rig)
+    end_call(rig, task, fence)
+    assert not rig.works
+    act(rig, task, "cancel")
+    end_call(rig, task, later_fence)
+    assert run_undos(rig) == ["free"]
+
+
+def test_an_undo_waits_for_a_thread_that_has_timed_out_in_an_earlier_attempt():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    end_call(rig, task, fence, verdict=Verdict.TIMED_OUT, failure=FAILURE, freed=False)
+    act(rig, task, "cancel")
+    assert not rig.works
+    rig.step(Reported(None, [Freed(task, fence)]))
+    assert run_undos(rig) == ["free"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_parents_undo_waits_for_the_call_and_the_undos_of_its_child(restarts):
+    rig, parent, fence = after_a_step()
+    open_undo(rig, parent, fence, "parent")
+    rig.step(WatchStep("leg", parent, fence, StepWait("leg", "call", "echo"), NewTask("echo", b"{}")))
+    child, child_fence = started(rig)
+    open_undo(rig, child, child_fence, "child")
+    act(rig, parent, "cancel")
+    end_call(rig, parent, fence)
+    assert not rig.works
+    end_call(rig, child, child_fence)
+    if restarts:
+        rig.works.clear()
+        rig.restart()
+    assert run_undos(rig) == ["child", "parent"]
+
+
+def test_the_next_leader_submits_the_undos_of_a_task_that_a_client_has_cancelled():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    rig.visit()
+    act(rig, task, "cancel")
+    assert not rig.ledger.tables.live
+    stored = [(*key, json.loads(text)) for key, (text, _) in rig.ledger.tables.facts.items()]
+    assert calls_of_cancelled_functions(stored) == {(task, fence)}
+    rig.restart()
+    assert run_undos(rig) == ["free"]
+
+
+def test_cancelling_everything_does_not_cancel_the_undos_that_it_causes():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    suspend(rig, task, fence)
+    end_call(rig, task, fence, CleanUpReport.FINISHED)
+    rig.step(Act(None, "cancel", Scope("all")))
+    [undo] = rig.ledger.tables.live.values()
+    assert (undo.state, undo.body.durable.undoes) == (State.RUNNING, task)
+
+
+def test_an_undo_counts_for_its_task_but_is_not_under_its_cap():
+    rig, task, fence = after_a_step(max_cost=1.0)
+    open_undo(rig, task, fence, "free")
+    act(rig, task, "cancel")
+    end_call(rig, task, fence)
+    [undo] = rig.ledger.tables.live.values()
+    assert (undo.body.lineage.charged, undo.body.lineage.accounts) == ((encode(task),), ())
+
+
+@pytest.mark.parametrize("state", [State.RUNNING, State.RETRYING, State.PAUSED])
+def test_an_upgrade_fails_an_old_clean_up_task_and_lists_its_cancelled_task(state):
+    rig, task, fence = after_a_step()
+    rig.core.table.tasks[task].body.durable = Durable(cleans=CleanUp(7, 0, 0, None, 3))
+    if state == State.RETRYING:
+        end_call(rig, task, fence, verdict=Verdict.FAILED, failure=FAILURE)
+    elif state == State.PAUSED:
+        act(rig, task, "pause")
+    rig.core.take((), rig.now_us)
+    if state == State.RUNNING:
+        rig.core.table.touch(rig.core.table.tasks[task])
+    rig.core.table.commit.facts.append(("clean_ups", "upgrade", [task]))
+    rig.step()
+    rig.restart()
+    assert not rig.works
+    assert rig.ledger.tables.outcomes[task].failure.message == NO_CLEAN_UP_TASKS
+    assert [(record.task, record.clean_up_task) for record in records(rig)] == [(encode(7), encode(task))]
+    assert [fields for message, fields in rig.warnings if "upgrade" in message] == [{"tasks": 1}]
