@@ -1,6 +1,6 @@
 """A function with a race of two waits and two models. As a program it suspends that function, or finishes it.
 
-Run it with any release from 0.8.0 on: ``events_workload.py suspend LEDGER``, then ``finish LEDGER TASK``.
+Run ``events_workload.py suspend LEDGER`` with release 0.8.0, then ``finish LEDGER TASK`` with that or a later one.
 """
 
 import asyncio
@@ -10,7 +10,6 @@ import sys
 from pydantic import BaseModel
 
 from wsaios import Context, Scheduler
-from wsaios.engines.local.leader import LocalLeader
 
 
 class Update(BaseModel):
@@ -38,7 +37,9 @@ async def converse(context: Context):
 
 def lose_the_first_upload():
     """Let the first wait for an upload take its event, and never get its answer."""
-    answer = LocalLeader._answer  # noqa: SLF001
+    from wsaios.engines.local.owner import LocalOwner  # noqa: PLC0415  # only the earlier release has it
+
+    answer = LocalOwner._answer  # noqa: SLF001
     has_taken = asyncio.Event()
 
     async def delayed(owner, attempts, request):
@@ -52,7 +53,7 @@ def lose_the_first_upload():
             await has_taken.wait()
         return step
 
-    LocalLeader._answer = delayed  # noqa: SLF001
+    LocalOwner._answer = delayed  # noqa: SLF001
 
 
 async def suspend(scheduler):
