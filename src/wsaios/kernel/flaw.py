@@ -15,6 +15,7 @@ FlawKind = Literal[
     "unknown-handler",
     "expression",
     "reference",
+    "shell-script",
 ]
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from wsaios.definitions.workflow.definition import Step
 from wsaios.definitions.workflow.finding import Finding, Findings, Path
 from wsaios.definitions.workflow.shell_scripts import script_positions
+from wsaios.kernel.flaw import FlawKind
 from wsaios.kernel.tasks.task import COMMAND_HANDLER, WORKFLOW_HANDLER
 
 LOCAL_ONLY: Final = "a command cannot be submitted over the network; publish the workflow locally, and start it by name"
@@ -24,9 +25,9 @@ def check_command(number: int, step: Step, findings: Findings, *, imports: bool)
     if not (step.command or step.workflow or step.then or step.handler in _FIELDS):
         return
 
-    def report(message: str, *path: str | int) -> None:
+    def report(message: str, *path: str | int, kind: FlawKind = "type") -> None:
         where: Path = ("steps", number, *path)
-        findings.append(Finding(where, "type", f"step {step.id!r}: {message}", str(path[0])))
+        findings.append(Finding(where, kind, f"step {step.id!r}: {message}", str(path[0])))
 
     for position, name in enumerate((step.handler, *step.then)):
         if name in _FIELDS:
@@ -46,7 +47,7 @@ def _check_program(step: Step, report: Callable[..., None], *, imports: bool) ->
         report("the program must be a literal name or path; only its arguments can contain ${ }", "command", 0)
     for position in script_positions(step.command):
         if "${" in step.command[position].replace("$${", ""):
-            report(_EXPRESSION_IN_SCRIPT, "command", position)
+            report(_EXPRESSION_IN_SCRIPT, "command", position, kind="shell-script")
     if any(name.upper() == "PATH" and "${" in value for name, value in step.env.items()):
         report("PATH selects the program, so it cannot contain ${ }", "env", "PATH")
     if "${" in step.cwd and _RELATIVE_PATH.match(program):

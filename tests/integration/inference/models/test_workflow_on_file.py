@@ -1,20 +1,28 @@
-"""A repeated workflow pays only for the new rows of its input file."""
+"""What repeating a workflow's command on an input file does."""
 
 import json
 import sys
 from pathlib import Path
 
+from typer.testing import CliRunner
+
 from tests.forking import forked
 from tests.integration.inference.models.repeated_batch import files  # noqa: F401
+from wsaios.cli.exit_codes import TRY_AGAIN
+from wsaios.cli.root import app
 
 ROWS = {"model": "openai:small", "foreach": "input.rows", "prompt": "On {word}"}
+COMMAND = ["workflow", "run", "flow.json", "--input-file", "rows=in.csv"]
+
+
+def definition(steps):
+    return json.dumps({"name": "flow", "input": {"rows": {"type": "array"}}, "steps": steps})
 
 
 def run_workflow(service, steps, *flags):
     service.reset()
-    Path("flow.json").write_text(json.dumps({"name": "flow", "input": {"rows": {"type": "array"}}, "steps": steps}))
-    words = ["workflow", "run", "flow.json", "--input-file", "rows=in.csv", *flags]
-    return forked.run([sys.executable, "-m", "wsaios", *words], capture_output=True, text=True).stderr
+    Path("flow.json").write_text(definition(steps))
+    return forked.run([sys.executable, "-m", "wsaios", *COMMAND, *flags], capture_output=True, text=True).stderr
 
 
 def test_rows_are_reused_after_a_failure_and_a_success_but_not_from_another_step(service):
@@ -45,3 +53,20 @@ def test_other_steps_ask_again(service):
     run_workflow(service, steps)
     assert "pays again for its other model steps" in run_workflow(service, steps)
     assert service.prompts == ["On today"]
+
+
+def test_an_unfinished_run_with_an_expression_in_a_script_continues_but_no_new_one_starts(service, monkeypatch):
+    Path("wsaios.toml").write_text('[models.chat]\nmodel = "small"\nrunning = 1\nprice = { input = 1e6, output = 0 }\n')
+    save = {"id": "save", "command": ["sh", "-c", "echo ${size(steps.ask.result)} >> saved"], "depends_on": ["ask"]}
+    steps = [{"id": "ask", **ROWS, "model": "chat"}, save]
+    with monkeypatch.context() as patch:
+        patch.setattr("wsaios.definitions.workflow.commands.script_positions", lambda _: ())
+        Path("flow.json").write_text(definition(steps))
+        paused = CliRunner().invoke(app, [*COMMAND, "--max-cost", "8"])
+    assert paused.exit_code == TRY_AGAIN, paused.output
+    refusal = "pass it after the script"
+    assert refusal in run_workflow(service, steps, "--fresh")
+    assert refusal in run_workflow(service, [*steps, {"id": "more", "command": ["true"]}])
+    assert "resuming unfinished" in run_workflow(service, steps, "--max-cost", "100")
+    assert refusal in run_workflow(service, steps)
+    assert Path("saved").read_text() == "3\n"
