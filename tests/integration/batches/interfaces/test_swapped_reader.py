@@ -257,6 +257,16 @@ def test_unfinished_work_keeps_a_file_that_now_counts_as_a_scan(command, provide
     assert len(provider.requests) == 6
 
 
+def test_only_an_unfinished_run_does_without_any_readable_document(command, provider, monkeypatch):
+    interrupt_workflow(command)
+    swap_pdf_reader(monkeypatch, "new", a=MOSTLY_SCANNED, b=MOSTLY_SCANNED, c=MOSTLY_SCANNED)
+    for words in (("--fresh",), ("--reread",)):
+        assert "no document can be read" in command(*FLOW, *words, status=2)
+    command(*FLOW, "--max-cost", "1")
+    assert provider.prompts == OLD
+    assert "no document can be read" in command(*FLOW, status=2)
+
+
 def test_an_attached_scan_keeps_the_text_of_its_readable_pages(provider, monkeypatch):
     provider.script = lambda _: chat("fine")
     swap_pdf_reader(monkeypatch, "old", a=MOSTLY_SCANNED)
