@@ -11,10 +11,15 @@ from tests.compatibility.answers_workload import ATTACH, CHAIN, CHEAP, CHEAP_ROW
 from tests.compatibility.provider import billed, provider, restore_batch
 from tests.compatibility.stored import LEDGERS, SETTINGS, restore
 
+STORED = {f"{path.parent.name}-{path.stem}": path for path in sorted(LEDGERS.glob("*/answers-*.json"))}
+# Release 0.3.0 had no index of answers, so only the same command finds them.
+WITH_INDEX = pytest.mark.parametrize("stored", [name for name in STORED if "80aa3af3" not in name], indirect=True)
+LABELS = [f"JUDGE {n} FOR CHAIN {n}" for n in range(4)]
 
-@pytest.fixture(params=sorted(LEDGERS.glob("*/answers-*.json")), ids=lambda path: f"{path.parent.name}-{path.stem}")
+
+@pytest.fixture(params=STORED)
 def stored(request):
-    return request.param
+    return STORED[request.param]
 
 
 @pytest.fixture
@@ -47,11 +52,14 @@ def first_lines(rows):
 
 
 async def test_finished_rows_and_cached_answers_cost_nothing(scheduler, service):
-    labels = [f"JUDGE {n} FOR CHAIN {n}" for n in range(4)]
-    assert first_lines(await scheduler.map(numbers(3), quiet=True, **CHAIN)) == labels[:3]
+    assert first_lines(await scheduler.map(numbers(3), quiet=True, **CHAIN)) == LABELS[:3]
     assert await (await scheduler.submit("model/cached", {"prompt": "cached"})).result() == "CACHED"
     assert online(service) == []
-    assert first_lines(await scheduler.map(numbers(4), quiet=True, **CHAIN)) == labels
+
+
+@WITH_INDEX
+async def test_a_changed_job_pays_only_for_its_new_row(scheduler, service):
+    assert first_lines(await scheduler.map(numbers(4), quiet=True, **CHAIN)) == LABELS
     assert online(service) == ["big: chain 3", "judge: judge 3 for CHAIN 3"]
 
 
@@ -82,6 +90,7 @@ async def test_a_waiting_function_continues_and_repeats_no_step(scheduler, servi
     assert (workload.steps_run, online(service)) == (["ship"], [])
 
 
+@WITH_INDEX
 async def test_a_new_batch_takes_the_answers_that_the_provider_owes_to_a_released_one(scheduler, service, ids):
     old = await scheduler.batch_status(ids["provider_batch"])
     rows = [{"prompt": f"provider {n}"} for n in range(4)]
