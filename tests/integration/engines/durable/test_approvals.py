@@ -5,7 +5,7 @@ from itertools import count
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, RootModel
 
 from tests.integration.engines.durable.conftest import LIMIT_S, suspended
 from tests.integration.engines.durable.helpers import has_step, log_reader
@@ -90,6 +90,7 @@ async def test_a_renamed_step_fails_the_task_and_a_replay_asks_about_the_new_dra
         ({"to": [8, 1]}, {"to": {0, 8}}, False),
         # These numbers collide in a small set, so its order is that of their insertion.
         ({"to": set([8, 0])}, {"to": set([0, 8])}, True),  # noqa: C405
+        (RootModel[set[int]]([8, 0]), RootModel[set[int]]([0, 8]), True),
         ([Mail(to=[8, 0])], [Mail(to=[0, 8])], True),
     ],
 )

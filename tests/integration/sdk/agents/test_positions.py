@@ -1,12 +1,14 @@
 """Requests of a named conversation that overlap, or that come in another order after a restart."""
 
 import asyncio
+import threading
 
 import pytest
 
 from tests.acceptance.model_service import tool_calls
 from tests.integration.engines.durable.conftest import LIMIT_S
 from tests.integration.sdk.agents.helpers import ask, failure_of, run_twice, start_twice
+from tests.polling import eventually
 from wsaios.clients import durable, step
 
 
@@ -114,3 +116,20 @@ async def test_a_removed_request_fails_the_task_until_it_is_replayed(scheduler, 
 
 async def test_a_block_that_sends_nothing_at_a_later_start_is_not_checked(scheduler):
     assert await run_twice(scheduler, loop_over(["Peru", "Japan"], [])) == [["Lima", "Tokyo"], []]
+
+
+async def test_a_block_that_gives_up_a_request_need_not_get_as_far_as_before(scheduler, service):
+    may_answer = threading.Event()
+    service.script = lambda _: may_answer.wait(LIMIT_S) and None
+
+    async def function(context, is_second):
+        with durable(context, conversation="T1"):
+            request = asyncio.create_task(ask("Peru"))
+            # At the second start, the stored answer is held back.
+            await (asyncio.sleep(0.5) if is_second else eventually(lambda: service.requests))
+            request.cancel()
+            await asyncio.wait([request])
+            may_answer.set()
+            return None if is_second else await ask("Japan")
+
+    assert await run_twice(scheduler, function) == ["Tokyo", None]

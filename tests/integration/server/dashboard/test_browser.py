@@ -20,6 +20,7 @@ from tests.integration.server.dashboard.pages import (
     sign_in,
 )
 from tests.integration.server.service.helpers import finished, ok, problem, submit, unique
+from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
 from tests.servers.wsaios_worker import WorkerProcess
 from wsaios.batches.trial.order import random_order
@@ -955,6 +956,11 @@ def test_a_late_approval_does_not_answer_the_next_question(served, page):
     ok(http.post(f"/tasks/{task}/signal", json={"event": "approval", "data": {"approved": True}}))
     press(page, "Approve")
     expect(page.get_by_role("alert")).to_contain_text("no longer waits")
+    (second,) = until(lambda: ok(http.get("/waits"))["items"])
+    assert (second["step"], second["needs_key"]) == ("approval#2", True)
+    problem(http.post(f"/tasks/{task}/signal", json={"event": "approval", "data": True}), 409)
+    ok(http.post(f"/tasks/{task}/signal", json={"event": "approval", "data": True}, headers={"Idempotency-Key": "2"}))
+    assert finished(http, f"/tasks/{task}")["result"] == [{"approved": True}, True]
 
 
 @pytest.mark.critical
