@@ -23,7 +23,7 @@ class EarlierSteps:
         self.begun = frozenset(begun)
         self.open_approvals = frozenset(open_approvals)
 
-    def __contains__(self, name: str) -> bool:
+    def __contains__(self, name: object) -> bool:
         return name in self.ended or name in self.begun
 
     def is_skipped(self, name: str) -> bool:

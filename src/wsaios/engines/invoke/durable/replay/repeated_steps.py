@@ -1,6 +1,7 @@
 """Give a step whose name repeats its stored outcome only if it has the same explicit arguments."""
 
-from wsaios.engines.invoke.durable.earlier_steps import EarlierSteps
+from collections.abc import Container
+
 from wsaios.engines.invoke.durable.names import StepNames
 from wsaios.engines.invoke.durable.step_errors import StepErrors
 from wsaios.kernel.errors import InvalidInput
@@ -27,10 +28,10 @@ class RepeatedSteps:
         if self._changed and (first := self._names.first_of(name)) in self._changed:
             raise self._fail(first)
 
-    def check_outcome(self, step: StepRecord, fingerprint: str, earlier: EarlierSteps) -> None:
+    def check_outcome(self, step: StepRecord, fingerprint: str, earlier: Container[str]) -> None:
         """Raise a final error if a step's name repeats, and it was stored for other arguments.
 
-        A step without a fingerprint is not compared.
+        `earlier` has the names of the stored steps. A step without a fingerprint is not compared.
         """
         if not (fingerprint and step.fingerprint) or fingerprint == step.fingerprint:
             return
