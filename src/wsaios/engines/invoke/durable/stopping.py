@@ -50,7 +50,10 @@ class Stopping:
         return is_cancelled
 
     def admit(self, name: str, kind: StepKind, chain: int, *, is_replaying: bool) -> None:
-        """Raise `CancelledError` unless a step may begin. `chain` is the number of its asyncio task."""
+        """Raise `CancelledError` unless a step may begin. `chain` is the number of its asyncio task.
+
+        A regular function that `is_replaying` gets no next step, because it has been further before.
+        """
         status = self._status
         if status.restarting or (status.finishing and ENCLOSING.get() is None):
             raise asyncio.CancelledError
@@ -119,11 +122,9 @@ class Stopping:
         has_lost_connection = self._status.cleaning_up and self._status.connection.over
         if has_lost_connection or error in self._cut_by:
             return CleanUpReport.CUT_SHORT
-        if is_replaying:
-            return CleanUpReport.REPLAYING
         if self._may_have_cut_finally or not self._is_aware():
             return CleanUpReport.UNAWARE
-        return CleanUpReport.FINISHED
+        return CleanUpReport.REPLAYING if is_replaying else CleanUpReport.FINISHED
 
     def is_own_stop(self, error: BaseException) -> bool:
         """Return whether an exception is only a cancelled function's way to stop, and so is no failure."""

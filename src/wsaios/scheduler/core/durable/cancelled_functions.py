@@ -7,6 +7,7 @@ doubt about its clean-up is recorded. Each cancellation is a fact until then, so
 from collections import Counter
 from collections.abc import Container, Iterable
 from functools import partial
+from itertools import chain, islice
 from typing import Any, Final
 
 import msgspec
@@ -27,6 +28,7 @@ from wsaios.scheduler.core.durable.unfinished import Unfinished, problem_of
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _FACT: Final = "cancelled_function"
+_CHUNK: Final = 1000
 
 
 class Cancellation(msgspec.Struct, omit_defaults=True):
@@ -64,11 +66,7 @@ def _stored_in(facts: Iterable[tuple[str, str, Any]]) -> dict[int, Cancellation]
 
 
 class CancelledFunctions:
-    """Concludes cancellations, those of children before those of their parents.
-
-    Attributes:
-        waiting: By task, the cancellations that can't be concluded yet.
-    """
+    """Concludes cancellations, those of children before those of their parents."""
 
     def __init__(
         self,
@@ -86,10 +84,23 @@ class CancelledFunctions:
         self._undos = undos
         self._unfinished = unfinished
         self._all = _stored_in(facts)
-        self.waiting = {task_id: stored for task_id, stored in self._all.items() if not stored.is_concluded}
+        # By task, the cancellations that can't be concluded yet. Those with undos wait for more.
+        self._waiting: dict[int, Cancellation] = {}
+        self._waiting_with_undos: dict[int, Cancellation] = {}
+        for task_id, stored in self._all.items():
+            if not stored.is_concluded:
+                self._queue_of(stored)[task_id] = stored
         # By the name of some work, how many of the cancellations are below it.
         self._below = Counter(name for stored in self._all.values() for name in stored.above)
         self._names = set(map(encode, self._all))
+
+    @property
+    def has_waiting(self) -> bool:
+        """Whether `conclude_ready` has anything to look at."""
+        return bool(self._waiting or self._waiting_with_undos)
+
+    def _queue_of(self, cancellation: Cancellation) -> dict[int, Cancellation]:
+        return self._waiting_with_undos if cancellation.has_undos else self._waiting
 
     def begin(self, outcome: Outcome, lineage: Lineage) -> None:
         """Store the cancellation of a function, or that of any child for which the undos of a parent may wait."""
@@ -107,8 +118,9 @@ class CancelledFunctions:
             cancellation.report = CleanUpReport.REPLAYING
         if (earlier := self._all.get(outcome.id)) is not None:
             cancellation.undo_tasks = earlier.undo_tasks
+            self._queue_of(earlier).pop(outcome.id, None)
             self._forget(outcome.id)
-        self._all[outcome.id] = self.waiting[outcome.id] = cancellation
+        self._all[outcome.id] = self._queue_of(cancellation)[outcome.id] = cancellation
         self._below.update(lineage.above)
         self._names.add(encode(outcome.id))
         self._write(outcome.id)
@@ -157,19 +169,18 @@ class CancelledFunctions:
         outliving = self._table.lineages.outliving
         running = {task_id for task_id, _ in outliving}
         running_below = {name for lineage in outliving.values() for name in lineage.above}
-        ready = {}
-        for task_id, cancellation in self.waiting.items():
-            if task_id in closing or task_id in running:
-                continue
-            name = encode(task_id)
-            if not (cancellation.has_undos and (is_sweeping or name in running_below or name in self._below)):
-                ready[task_id] = cancellation
-        if not ready:
+        with_idle_work = (
+            task_id
+            for task_id in (() if is_sweeping else self._waiting_with_undos)
+            if (name := encode(task_id)) not in running_below and name not in self._below
+        )
+        idle = (task_id for task_id in chain(self._waiting, with_idle_work) if task_id not in running)
+        ready_ids = list(islice((task_id for task_id in idle if task_id not in closing), _CHUNK))
+        if not ready_ids:
             return
+        ready = {task_id: self._queue_of(self._all[task_id]).pop(task_id) for task_id in ready_ids}
         with_undos = [task_id for task_id, cancellation in ready.items() if cancellation.has_undos]
         step_queries = [self._store.prefix_query(STEPS, prefix_of(task_id)) for task_id in with_undos]
-        for task_id in ready:
-            del self.waiting[task_id]
         self._store.ask([self._store.tasks_query(ready), *step_queries], partial(self._loaded, ready, with_undos))
 
     def _loaded(
