@@ -226,7 +226,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         limits_requests: Whether its limit counts the requests to a server, so that a whole request is a call by itself.
         keep_slot: Whether its calls keep their slots and keys while they wait for models; None for only the keys.
         outage_timeout_s: That setting of a model.
-        falls_back: Whether it is a model in whose place a fallback answers now.
+        fallback: For a model in whose place a fallback answers now, that fallback's handler.
         clean_up: False if none of its ``except`` and ``finally`` blocks has to run after a cancellation.
     """
 
@@ -254,7 +254,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     limits_requests: bool = False
     keep_slot: bool | None = None
     outage_timeout_s: float | None = None
-    falls_back: bool = False
+    fallback: str = ""
     clean_up: bool = True
 
 

@@ -152,9 +152,9 @@ def test_cancelled_rows_have_their_own_replay_button(served, page, key):
     sign_in(page, key, f"#{path}")
     shows_state(page, "cancelled")
     expect(page.get_by_role("button", name="Replay failed rows")).to_have_count(0)
-    with page.expect_response(f"**{path}/replay") as replay:
+    with page.expect_response(lambda response: response.url.endswith("/replay?only=cancelled")) as replay:
         press(page, "Replay cancelled rows")
-    assert (replay.value.request.post_data_json, replay.value.json()) == ({"only": "cancelled"}, {"count": 1})
+    assert replay.value.json() == {"count": 1}
 
 
 @pytest.mark.regression

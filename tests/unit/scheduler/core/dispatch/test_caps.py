@@ -325,3 +325,16 @@ def test_a_capped_batch_sends_nothing_more_to_a_model_that_turns_out_to_have_no_
     job.pay()
     assert (job.stop.reason, job.bill.calls) == ("uncounted", FIRST_CALLS)
     assert "has no price" in job.stop.message
+
+
+@pytest.mark.parametrize("unpriced, state", [(True, "failed"), (False, "succeeded")])
+def test_a_fallback_needs_a_price_under_a_quota(unpriced, state):
+    job = Paying(0)
+    job.step(
+        SetQuotas({"*": Cap(nanocost=10**9)}),
+        HandlerRegistered(HandlerSpec(MODEL, "default", fallback="model/small")),
+        HandlerRegistered(HandlerSpec("model/small", "default", unpriced=unpriced)),
+    )
+    submit_calls(job, 1)
+    job.pay()
+    assert job.ended == {state: 1}

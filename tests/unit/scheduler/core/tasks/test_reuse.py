@@ -150,7 +150,7 @@ def test_an_answer_that_arrives_after_a_change_of_model_is_reused_for_neither(ri
 def test_a_call_that_overlaps_a_fallback_is_reused_only_if_the_model_itself_answered(rig, fallback, calls):
     rig.add()
     rig.look_up()
-    rig.use_model("spare", falls_back=True)
+    rig.use_model("spare", fallback="model/spare")
     assert rig.answer(Origin(fallback=fallback)) == 1
     rig.use_model("old")
     assert rig.paid_calls() == calls

@@ -115,15 +115,18 @@ class AccountChain:
 
     def quota_needs_price(self, shard: Shard) -> bool:
         """Return whether a shard calls a model without a price, although its tenant has a quota on cost."""
-        if not self.lacks_price(shard.handler):
+        if not self.unpriced_model(shard.handler):
             return False
         quota = self._quotas.of(shard.tenant)
         return quota is not None and quota.nanocost is not None
 
-    def lacks_price(self, handler: str) -> bool:
-        """Return whether a handler is a model whose calls may cost money, but which has no price."""
-        spec = self._table.executor.handlers.get(handler)
-        return spec is not None and spec.unpriced and not spec.free
+    def unpriced_model(self, handler: str) -> str:
+        """Return the model that answers for a handler, if it may cost money but has no price. It may be a fallback."""
+        specs = self._table.executor.handlers
+        spec = specs.get(handler)
+        if spec is not None and spec.fallback:
+            spec = specs.get(spec.fallback)
+        return spec.name if spec is not None and spec.unpriced and not spec.free else ""
 
     def budgets(self, shard: Shard) -> list[Budget]:
         """Return the budget of each cap above a shard, unless its handler can spend nothing."""
@@ -216,7 +219,7 @@ class AccountChain:
     def _obstacle(self, shard: Shard, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
         """Return the quota that cannot count a shard's calls, or else an account that stops them."""
         if self.quota_needs_price(shard):
-            return _no_price(shard.handler, "", f"the quota of the tenant {shard.tenant!r}")
+            return _no_price(self.unpriced_model(shard.handler), "", f"the quota of the tenant {shard.tenant!r}")
         return self._reached_cap(shard.handler, capped)
 
     def _reached_cap(self, handler: str | None, capped: list[tuple[str, CapAccount, Cap]]) -> Reached | None:
@@ -230,9 +233,9 @@ class AccountChain:
             if cap.reached(account.spent or NOTHING)
             and (handler is None or kind_of(name) == "task" or self._may_spend(handler))
         ]
-        if handler is not None and self.lacks_price(handler):
+        if handler is not None and (model := self.unpriced_model(handler)):
             reached_caps += [
-                _no_price(handler, name, f"the cap of {name}")
+                _no_price(model, name, f"the cap of {name}")
                 for name, _, cap in capped
                 if cap.nanocost is not None and self.book.needs_prices(name)
             ]

@@ -427,7 +427,7 @@ class Caps:
 
     def _unpriced_model(self, batch: Batch) -> str | None:
         """Return a model of a batch that has no price. That may not have been known when the batch was submitted."""
-        return next(filter(self.account_chain.lacks_price, handlers_of(batch)), None)
+        return next(filter(None, map(self.account_chain.unpriced_model, handlers_of(batch))), None)
 
     def _forget_tenants(self) -> None:
         """Drop the tenants' accounts, so that their usage is loaded again for a new quota or period."""
