@@ -88,6 +88,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
 
     A row with a `failure` has no arguments, and fails for that reason without a call. `own` has the arguments before
     the batch's options apply, which is how the row is stored. `marks` are its reserved columns.
+    `is_shown` says that the prompt has `Row.shown` texts in place of some columns.
     """
 
     number: int
@@ -98,6 +99,7 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     failure: str = ""
     marks: dict[str, Any] = {}
     own: dict[str, Any] = {}
+    is_shown: bool = False
 
 
 class CheckedInput(msgspec.Struct, frozen=True):
@@ -178,7 +180,7 @@ def entries(
                 if findings is not None:
                     _note_warning(row, arguments, selection, findings)
                 marks = _marks(row, selection)
-                yield InputEntry(row.number, row.line, identity, arguments, columns, marks=marks, own=own)
+                yield InputEntry(row.number, row.line, identity, arguments, columns, "", marks, own, bool(row.shown))
                 continue
         if findings is not None:
             findings.failed_rows.add(row.number)

@@ -83,9 +83,12 @@ def _from_entries(rows: Iterable[Row], selection: RowSelection) -> Iterator[Mapp
             yield storable(unreadable_row(columns, entry.failure)) or unreadable_row(least, entry.failure)
             continue
         own = entry.own
-        # A prompt gets a number as Python writes it or as its workbook shows it, and a text without its escape.
-        may_differ = selection.kind != "documents"
-        renders = template is not None and (not may_differ or template.render(columns) in own.values())
+        # A spreadsheet's numbers enter a prompt as Python writes them, which can differ from JSON.
+        renders = (
+            template is not None
+            and not entry.is_shown
+            and (selection.kind != "xlsx" or template.render(columns) in own.values())
+        )
         row = columns if renders and ARGUMENTS not in columns else row_with_arguments(columns, own)
         stored = storable({**row, **entry.marks} if entry.marks else row)
         if stored is None:

@@ -90,7 +90,7 @@ class TypedCells:
                 continue
             cell = converted[name]
             try:
-                if find_mark is not None and isinstance(cell, str) and is_ambiguous(cell):
+                if find_mark is not None and type(cell) is str and not cell.isdigit() and is_ambiguous(cell):
                     converted[name] = _only_fit(name, parsers, cell, find_mark())
                 else:
                     converted[name] = _first_fit(parsers, cell, decimal_comma)

@@ -37,16 +37,6 @@ class _Section(NamedTuple):
     exponent: int = 0
     width: int = 0
 
-    def text(self, number: float) -> str:
-        size = abs(number)
-        if isinstance(size, int) and not self.exponent:
-            digits = str(size).zfill(self.width)
-        else:
-            digits = f"{size * 10.0**self.exponent:.15g}"  # Excel keeps 15 digits, and so hides binary rounding
-            if "e" in digits:
-                digits = f"{Decimal(digits):f}"
-        return f"{'-' if number < 0 else ''}{self.prefix}{digits}{self.suffix}"
-
 
 _PLAIN: Final = _Section()
 
@@ -73,14 +63,23 @@ class NumberFormat:
         """Whether it adds nothing to the meaning of any number."""
         return {self._default, *(section for _, _, section in self._conditional)} == {_PLAIN}
 
-    def text(self, number: float) -> str:
-        """Return a number with its percent sign, unit or leading zeros, and otherwise as it is. It isn't rounded."""
+    def text(self, number: float) -> str | None:
+        """Return a number unrounded, with its percent sign, unit or leading zeros; None if it has none of them."""
         section = self._default
         for compare, limit, other in self._conditional:
             if compare(number, limit):
                 section = other
                 break
-        return str(number) if section is _PLAIN else section.text(number)
+        prefix, suffix, exponent, width = section
+        size = abs(number)
+        is_whole = type(size) is int and not exponent
+        if not (prefix or suffix or (is_whole and len(str(size)) < width)):
+            return None
+        # Excel keeps 15 digits, and so hides the errors of binary fractions.
+        digits = str(size).zfill(width) if is_whole else f"{size * 10.0**exponent:.15g}"
+        if "e" in digits:
+            digits = f"{Decimal(digits):f}"
+        return f"{'-' if number < 0 else ''}{prefix}{digits}{suffix}"
 
 
 class FormattedNumber(NamedTuple):
@@ -131,8 +130,7 @@ def _section(tokens: Sequence[re.Match[str]], *, is_first: bool) -> _Section:
     thousands = len(after_digits) - len(after_digits.lstrip(",")) if suffix else 0
     padded = _PADDED.fullmatch("".join(codes).replace("%", ""))
     width = len(re.findall("[0#]", padded[1])) if padded else 0
-    section = _Section(prefix, suffix, 2 * codes.count("%") - 3 * thousands, width if width > 1 else 0)
-    return _PLAIN if section == _PLAIN else section
+    return _Section(prefix, suffix, 2 * codes.count("%") - 3 * thousands, width if width > 1 else 0)
 
 
 def _literal(tokens: Sequence[re.Match[str]]) -> str:

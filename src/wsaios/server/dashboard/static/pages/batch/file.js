@@ -9,7 +9,17 @@ import { errorText, serverText } from "../../lib/messages.js";
 import { table } from "../../lib/widgets.js";
 import { offerGrading } from "./expected.js";
 
-const SENT_OPTIONS = ["sheet", "header_line", "encoding", "delimiter", "decimal", "quoting", "skip", "include", "format"];
+const SENT_OPTIONS = [
+  "sheet",
+  "header_line",
+  "encoding",
+  "delimiter",
+  "decimal",
+  "quoting",
+  "skip",
+  "include",
+  "format",
+];
 export const FILE_OPTIONS = [...SENT_OPTIONS, "blank_column"];
 const ENCODINGS = ["utf-8", "utf-16", "cp1252", "cp1250", "cp1254", "gb18030", "shift_jis"];
 const BLANK_COLUMN = /\bskip=(?:\w+,)*blank:/g;
@@ -69,22 +79,10 @@ export const fileOptions = () =>
         null,
         choices(detected(), ["standard", t("They enclose cells")], ["none", t("They are ordinary text")]),
       ),
-      field(
-        t("Leave out"),
-        "select",
-        { name: "skip" },
-        null,
-        rowChoices(),
-      ),
+      field(t("Leave out"), "select", { name: "skip" }, null, rowChoices()),
     ),
     fieldRow(
-      field(
-        t("Treat as data"),
-        "select",
-        { name: "include" },
-        null,
-        rowChoices(),
-      ),
+      field(t("Treat as data"), "select", { name: "include" }, null, rowChoices()),
       field(
         t("Decimal mark"),
         "select",
