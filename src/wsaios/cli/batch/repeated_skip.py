@@ -1,16 +1,19 @@
-"""Warn about a repeated ``--skip``. Scripts rely on the last one counting alone, so the values are not merged."""
+"""Combine the values of a repeated ``--skip``."""
 
 from collections.abc import Sequence
 
-from wsaios.cli.terminal.output import printable
-from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.message import option
+from wsaios.tables.formats.extra_rows import BLANK, skip_text
+from wsaios.tables.options import TableOptions
 
 
-def last_skip(values: Sequence[str] | None) -> str | None:
-    """Return the last value, and print a warning if there are others."""
-    if not values:
+def joined_skip(texts: Sequence[str] | None) -> str | None:
+    """Return one value for all of them. Raises `InvalidInput` if they name several columns."""
+    if not texts:
         return None
-    if len(set(values)) > 1:
-        remedy = "to combine values, put commas between them, as in --skip headers,blank"
-        print_stderr(printable(f"warning: only the last --skip counts, which is {values[-1]!r}; {remedy}"))
-    return values[-1]
+    values = {value for text in texts for value in TableOptions(skip=text).checked().skip_values}
+    with_column = [value for value in values if ":" in value]
+    if len(with_column) > 1:
+        raise InvalidInput(option("skip"), "only one column can say which rows are blank", code="conflict")
+    return skip_text(values - {BLANK} if with_column and len(texts) > 1 else values)

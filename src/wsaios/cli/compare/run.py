@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from wsaios.batches.plan.options.text_forms import parse_params
-from wsaios.cli.batch.repeated_skip import last_skip
+from wsaios.cli.batch.repeated_skip import joined_skip
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.needed_extras import Needs, naming_missing_extras
 from wsaios.cli.exit_codes import TERMINATED
@@ -30,7 +30,7 @@ def run_compare(flags: dict[str, Any]) -> None:
     """Compare the candidates that these flags describe."""
     source = tuple(flags.pop("source"))
     as_json = flags.pop("as_json")
-    flags["skip"] = last_skip(flags["skip"])
+    flags["skip"] = joined_skip(flags["skip"])
     flags["include"] = flags["include"] and ",".join(flags["include"])
     START_UP.finish()
     needs = Needs(

@@ -159,6 +159,30 @@ def test_a_number_with_two_readings_is_refused_unless_a_cell_or_the_type_decides
     assert results("late.csv", handler=amount, limit=1) == [1250]
 
 
+def test_a_number_that_a_workbook_has_as_text_needs_a_decimal_mark_too():
+    rows = [["n", "amount"], [1, "12.000"], [2, 0.5]]
+    save("open.xlsx", {"Data": rows})
+    save("shown.xlsx", {"Data": [*rows, [3, "7,5"]]})
+    with pytest.raises(InputError, match="can be read in two ways"):
+        wsaios.map("open.xlsx", handler=amount)
+    assert results("shown.xlsx", handler=amount) == [12000, 0.5, 7.5]
+
+
+def test_hidden_examples_are_not_sent(run, provider):
+    write({"in.csv": "text\na\n"})
+    save("known.xlsx", {"Data": [["text", "label"], ["b", "x"], ["c", "y"], ["private", "y"]]}, hidden=[4])
+    assert "change the file of examples" in run("in.csv", "--examples", "known.xlsx", "--out", "out.csv", status=2)
+    assert provider.prompts == []
+
+
+def test_the_values_of_a_repeated_skip_all_count(run, provider):
+    save("in.xlsx", {"Data": [["n", "text"], [1, "a"], [2, "private"], [3, None]]}, hidden=[3])
+    words = ("--prompt", "{n}{text}", "--out", "out.csv", "--skip", "blank:text", "--skip", "hidden")
+    run("in.xlsx", *words, "--skip", "blank")
+    assert provider.prompts == ["1a"]
+    assert "only one column can say" in run("in.xlsx", *words, "--skip", "blank:n", status=2)
+
+
 def test_each_of_several_files_has_its_own_decimal_mark():
     write({"in/1.csv": "n;amount\nx;1.250\ny;7,5\n", "in/2.csv": "n,amount\nx,1.250\n"})
     assert results("in", handler=amount) == [1250, 7.5, 1.25]

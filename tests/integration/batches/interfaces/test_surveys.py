@@ -457,8 +457,3 @@ def test_a_batch_that_another_input_uses_is_not_deleted(run, provider):
     assert f"kept {first}, which another input also uses" in run("--delete-earlier")
     run(source="copy.csv", out="other.csv")
     assert len(provider.requests) == 3
-
-
-def test_the_last_of_several_skips_counts_with_a_warning(run, provider):
-    assert "only the last --skip counts, which is 'blank'" in run("--skip", "hidden", *SKIP)
-    assert len(provider.requests) == 3

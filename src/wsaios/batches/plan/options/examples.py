@@ -39,7 +39,7 @@ _ZERO_FRACTION: Final = re.compile(r"^(-?\d+)\.0$")
 
 
 class ExampleTable:
-    """The labelled rows of a table. `notes` say how it was read.
+    """The labelled rows of a table. `notes` say how it was read, and `refusal` why it is ambiguous, if it is.
 
     Once `examples` has returned, `numbers` has the number of each example's first row, by its `prompt_key`.
 
@@ -68,6 +68,11 @@ class ExampleTable:
             self._table.set_prompt_columns(self._inputs)
             self._table.load(UNREPORTED)
             first = next(iter(self._table.rows()), None)
+        self.refusal: InvalidInput | None = None
+        try:
+            self._table.refuse_ambiguous()
+        except InputError as error:
+            self.refusal = error.followed_by(_READING_HINT)
         self._rows: list[Row] = []
         self._keys: list[str | None] = []
         self._prompts: dict[str, str] = {}

@@ -128,10 +128,11 @@ class BatchRequest(BatchOptions, frozen=True, kw_only=True):
 
     examples_column: Annotated[str | None, Rule(text)] = None
     folds: Annotated[int | None, Rule(integer(2, _MAX_FOLDS))] = None
-    # `request_of` sets these three when it reads `examples`.
+    # `request_of` sets these four when it reads `examples`.
     example_numbers: dict[str, int] = msgspec.field(default_factory=dict)
     example_files: tuple[str, ...] = ()
     example_notes: tuple[str, ...] = ()
+    example_refusal: Any = None  # an `InvalidInput` that the planner raises, except under the earlier rules
     # And these two when it reads `labels_file`.
     label_notes: tuple[str, ...] = ()
     labels_with_header: dict[str, str] | None = None
@@ -365,6 +366,8 @@ def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest
         with suppress(InvalidInput):  # then no batch has them
             options["earlier_options"] = read()[1] | request.earlier_options
         source.earlier_rules = False
+    if not is_input:
+        options["example_refusal"] = table.refusal
     notes = tuple(table.notes) if own_files else ()
     notes += tuple(table.warnings())
     return msgspec.structs.replace(request, example_files=own_files, example_notes=notes, **options)
