@@ -8,26 +8,27 @@ import msgspec
 import psycopg
 
 from tests.polling import eventually
-from wsaios import Context, Scheduler
+from wsaios import AsyncClient, Context, Scheduler
 from wsaios.kernel.costs.usage import BILLION, Spend
 from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.requests import BatchRowsOf
 
 
+def connected(url):
+    if url.startswith("sqlite"):
+        return closing(apsw.Connection(url.removeprefix("sqlite:///")))
+    address, _, schema = url.partition("?schema=")
+    return psycopg.connect(address, options=f"-c search_path={schema}")
+
+
 def before_migration(url, *statements):
     """Run these statements with their parameters, and let the next scheduler apply the migration again."""
-    if url.startswith("sqlite"):
-        with closing(apsw.Connection(url.removeprefix("sqlite:///"))) as connection:
-            for text, *values in statements:
-                connection.execute(text, values)
-            connection.pragma("user_version", 16)
-        return
-    address, _, schema = url.partition("?schema=")
-    with psycopg.connect(address, options=f"-c search_path={schema}") as connection:
+    is_sqlite = url.startswith("sqlite")
+    with connected(url) as connection:
         for text, *values in statements:
-            connection.execute(text.replace("?", "%s"), values)
-        connection.execute("DELETE FROM migration WHERE version >= 24")
+            connection.execute(text if is_sqlite else text.replace("?", "%s"), values)
+        connection.execute("PRAGMA user_version = 16" if is_sqlite else "DELETE FROM migration WHERE version >= 24")
 
 
 def record(collection, key, value):
@@ -107,6 +108,9 @@ async def test_usage_in_late_records_and_in_notices_is_counted_once(url):
         scheduler.add_handler("function", function)
         task = await scheduler.submit("function")
         await task.result()
+        scheduler.add_handler("plain", lambda: 1)
+        plain = await scheduler.submit("plain")
+        await plain.result()
     number = decode(task.id)
     late = msgspec.msgpack.encode([Spend(calls=1, nanocost=BILLION), False, 0])
     notice = {"kind": "usage", "number": number, "spend": msgspec.to_builtins(Spend(calls=1, nanocost=2 * BILLION))}
@@ -114,9 +118,28 @@ async def test_usage_in_late_records_and_in_notices_is_counted_once(url):
         url,
         record("durable.late", prefix_of(number) + "1", late),
         fact("durable", "1.1.1", notice),
+        fact("durable", "1.1.3", notice | {"number": decode(plain.id)}),
         fact("durable", "1.1.2", {"kind": "budget", "number": number, "cost": 5}),
     )
     for _ in range(2):
         async with Scheduler(url) as scheduler:
             await eventually(cost)
             assert await cost() == 3
+
+
+async def test_a_goal_is_charged_with_its_unfinished_cycle_unless_it_has_been(url):
+    def plan(goal, **more):
+        fields = {"goal": goal, "tenant": "default", "priority": 0, "actions": ["ask"], "begun_us": 1}
+        return fact("plan", goal, fields | {"cycle": {"tokens": 10, "cost": 0.2}} | more)
+
+    async with Scheduler(url):
+        pass
+    progress = {"cycles": 3, "tokens": 5, "cost": 0.1}
+    plans = plan("first"), plan("later"), plan("charged", accounted=True)
+    before_migration(url, *plans, fact("progress", "later", progress), fact("progress", "charged", progress))
+    async with AsyncClient(url) as client:
+        await client.pause("all")  # migrates the ledger, but pursues no goal
+    with connected(url) as connection:
+        query = "SELECT CAST(value AS text) FROM fact WHERE component = 'progress' ORDER BY key"
+        stored = [json.loads(value) for (value,) in connection.execute(query)]
+    assert stored == [progress, {"tokens": 10, "cost": 0.2}, {"cycles": 3, "tokens": 15, "cost": 0.3}]

@@ -6,7 +6,7 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import KEY, Reply, error
-from wsaios.config.sections.model_prefixes import declared_model
+from wsaios.config.sections.model_prefixes import declared_model, other_reading
 from wsaios.inference.serving import registry
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 
@@ -93,6 +93,16 @@ def test_a_providers_own_server_needs_no_backend(url):
     for servers in ({}, {"base_url": url}, {"endpoints": [GATEWAY, {"base_url": url}]}):
         config = declared_model("", "chat", {"model": CLAUDE, **servers})
         assert (config.backend, config.model) == ("anthropic", "claude-haiku-4-5")
+
+
+def test_a_malformed_endpoint_is_reported_as_such():
+    with pytest.raises(InvalidInput, match="endpoints"):
+        declared_model("", "chat", {"model": CLAUDE, "endpoints": ["gateway"]})
+
+
+def test_a_model_of_another_kind_of_api_shares_no_answers():
+    config = declared_model("", "chat", {"model": "system-one:jev", "backend": "openai", **GATEWAY})
+    assert other_reading("chat", config) is None
 
 
 def test_the_prefix_of_a_models_own_name_chooses_the_backend_in_code():

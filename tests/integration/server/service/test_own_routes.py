@@ -89,6 +89,7 @@ async def test_an_endpoint_class_is_refused_only_for_the_methods_that_it_has(ser
 
 async def test_an_own_route_for_another_method_answers_beside_the_built_in_one(server, app):
     app.get("/v2/rerank")(own_answer)
+    app.router.add_websocket_route("/v2/rerank", own_answer)
     async with started(server) as client:
         assert (await client.get("/v2/rerank")).json() == "own"
         assert (await client.post("/v2/rerank")).status_code == 401
