@@ -12,6 +12,7 @@ from wsaios import AsyncClient, Context, Scheduler
 from wsaios.kernel.costs.usage import BILLION, Spend
 from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.ids import decode
+from wsaios.ledger.statements import migrations
 from wsaios.scheduler.requests import BatchRowsOf
 
 
@@ -140,6 +141,8 @@ async def test_a_goal_is_charged_with_its_unfinished_cycle_unless_it_has_been(ur
     async with AsyncClient(url) as client:
         await client.pause("all")  # migrates the ledger, but pursues no goal
     with connected(url) as connection:
+        if not url.startswith("sqlite"):
+            connection.execute(migrations("postgres")[23])  # as the tables' owner may
         query = "SELECT CAST(value AS text) FROM fact WHERE component = 'progress' ORDER BY key"
         stored = [json.loads(value) for (value,) in connection.execute(query)]
     assert stored == [progress, {"tokens": 10, "cost": 0.2}, {"cycles": 3, "tokens": 15, "cost": 0.3}]

@@ -35,6 +35,11 @@ _SKIPPABLE: Final = (
         "0022_answers_by_batch.sql",
         "lacks the index of answers by batch, so each repeat of a batch is slower than the last",
     ),
+    (
+        "intake_forgets_keys",
+        "0024_stored_work.sql",
+        "lets a client reuse the idempotency key of a task that is unfinished or has just ended, once its time is up",
+    ),
 )
 """The migrations that need the tables' owner: the query that finds one missing, its file, and the consequence."""
 

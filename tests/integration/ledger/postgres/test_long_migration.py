@@ -51,7 +51,7 @@ def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes_and_wa
     url = postgres.fresh()
     schema = address_of(url).schema
     role = f"{schema}_writer"
-    scripts = ("0020_tasks_by_shard.sql", "0022_answers_by_batch.sql")
+    scripts = ("0020_tasks_by_shard.sql", "0022_answers_by_batch.sql", "0024_stored_work.sql")
     with monkeypatch.context() as older, closing(PostgresLedger(url)) as ledger:
         stop_migrations_at(18, older)
         LedgerOwner(ledger)

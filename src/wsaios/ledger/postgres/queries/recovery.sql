@@ -127,6 +127,10 @@ SELECT EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'fact'::regclass AND at
 -- Select whether the ledger lacks the index of migration 22.
 SELECT to_regclass('answer_by_request_and_batch') IS NULL;
 
+-- name: intake_forgets_keys
+-- Select whether the ledger lacks the function intake_leave of migration 24.
+SELECT EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('intake_leave') AND prosrc NOT LIKE '%task_keeps_key%');
+
 -- name: schema_renamed
 -- Build the SQL that points the ledger's functions at this schema again, or NULL if none needs it. Functions keep the
 -- schema name that they were created with, even after the schema is renamed.
