@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
 from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
-from wsaios.batches.plan.calling.declared_models import declared_config
 from wsaios.batches.plan.calling.on_workers import is_stand_in, refuse_other_model
+from wsaios.batches.plan.declared_models import declared_config
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.plan.worker_signature import planned_for
 from wsaios.batches.sharing.joined_models import JoinedModels

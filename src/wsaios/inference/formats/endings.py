@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Final
 
-from wsaios.kernel.models.cut_off import TOKEN_LIMIT_REASONS
+from wsaios.kernel.cut_off import TOKEN_LIMIT_REASONS
 from wsaios.kernel.ports.model import ModelOutput
 
 

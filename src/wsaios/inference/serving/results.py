@@ -13,7 +13,7 @@ from wsaios.inference.formats.refusals import LESS_REASONING
 from wsaios.inference.serving.calls import Answer
 from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.codec.vectors import as_float32
-from wsaios.kernel.models.cut_off import quoted_answer
+from wsaios.kernel.cut_off import quoted_answer
 from wsaios.kernel.models.thinking import split_thinking
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
 

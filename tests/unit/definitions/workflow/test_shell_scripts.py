@@ -34,7 +34,15 @@ def test_an_expression_in_a_script_is_refused(words):
 
 @pytest.mark.parametrize(
     "words",
-    ["sh -c script sh VALUE", "sh -c $${HOME}", "bash job.sh -c VALUE", "sh -- -c VALUE", "sh VALUE", "grep -c VALUE"],
+    [
+        "sh -c script sh VALUE",
+        "sh -c $${HOME}",
+        "bash job.sh -c VALUE",
+        "sh -- -c VALUE",
+        "sh VALUE",
+        "grep -c VALUE",
+        "sh -c",
+    ],
 )
 def test_an_expression_elsewhere_is_an_argument(words):
     assert len(plan(definition(words)).steps[0].command) == len(words.split())

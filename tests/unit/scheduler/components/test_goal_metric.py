@@ -33,7 +33,11 @@ def value_of(metric):
         ("int(result.right / 2)", 1),
         ("int(result.right / 2) + result.right / 2", 2.5),
         ("result['a/b'] / 2", 3.5),
+        ("[1, 3][1] / 2 + 1", 2.5),
+        ("[3, 0][0] / 2 + size([1]) + 1", 3.5),
         # These need integers.
+        ("0.25 in [result.right % 2 / result.total] ? 1 : 0", 1),
+        ("result.right % 2 / 4 in [0.25] ? 1 : 0", 1),
         ("result.right % 2 / result.total", 0.25),
         ("result.marks[result.zero] * -3 / -result.total / 3", 0.25),
         ("int(result.right / 2) + result.right % 2", 2),
