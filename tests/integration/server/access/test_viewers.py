@@ -172,7 +172,11 @@ def test_a_viewer_keeps_the_lists_the_graph_and_the_results(served, keys, names)
     assert [wait["event"] for wait in ok(http.get("/waits"))["items"]] == ["approval"]
     assert [step["step"] for step in ok(http.get("/waiting-steps"))["items"]] == ["gate"]
     outline = ok(http.get("/workflows/review/versions/1"))
-    assert [step.get("depends_on") for step in outline["steps"]] == [None, ["count"], ["gate"]]
+    assert outline["steps"] == [
+        {"id": "count", "handler": "count"},
+        {"id": "gate", "depends_on": ["count"], "wait_for": {"event": "go"}},
+        {"id": "never", "depends_on": ["gate"], "http": {}},
+    ]
     files = [http.get(f"{served.url}/v1/files/{file}/content") for file in names["file_id"]]
     assert [(file.status_code, "public answer" in file.text) for file in files] == [(200, True), (403, False)]
 
