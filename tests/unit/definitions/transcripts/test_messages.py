@@ -76,6 +76,8 @@ def test_a_tools_result_is_split_from_the_users_words():
         ({"file": {"file_data": "AAAA"}}, blob("document", "application/octet-stream", 3)),
         ({"image_url": f"wsaios-blob:{'0' * 64}:99:image/png"}, blob("image", "image/png", 99)),
         ({"file_url": "https://a:b@x.test/f?sig=c"}, link("document", "https://<redacted>@x.test/f?<redacted>")),
+        ({"file_data": PNG}, blob("image", "image/png", 4)),
+        ({"file_data": "https://x.test/f?sig=c"}, link("document", "https://x.test/f?<redacted>")),
         ({"document_url": "https://x.test/f?sig=c"}, link("document", "https://x.test/f?<redacted>")),
         ({"type": "image", "source": {"url": "https://x.test/f"}}, link("image", "https://x.test/f")),
     ],
@@ -139,6 +141,7 @@ def test_claudes_hosted_tools_are_shown():
     "item",
     [
         {"type": "computer_call_output", "output": {"type": "computer_screenshot", "image_url": PNG}},
+        {"type": "any", "output": {"kind": "binary", "data": "AAAAAA==", "media_type": "image/png"}},
         {"type": "image_generation_call", "result": "AAAAAA=="},
         {"type": "code_interpreter_call", "outputs": [{"type": "image", "url": PNG}]},
         {"role": "assistant", "images": [{"type": "image_url", "image_url": {"url": PNG}}]},

@@ -17,10 +17,17 @@ from wsaios.kernel.codec.foreign_json import SplitPairs, decode_foreign
         (rb'"\ud83d\ud83d\ude00"', "\ufffd😀"),
         (rb'"\\ud83d \ud83d"', "\\ud83d \ufffd"),
         (b'"\xff"', "\ufffd"),
+        (r'"é\ud83d"', "é\ufffd"),
     ],
 )
 def test_what_utf_8_cannot_store_is_replaced(data, text):
     assert decode_foreign(data) == text
+
+
+def test_a_half_inside_an_events_text_is_not_held_back():
+    pairs = SplitPairs()
+    texts = [decode_foreign(pairs.joined(event)) for event in (rb'"a\ud83d b"', rb'"\ude00"')]
+    assert texts == ["a\ufffd b", "\ufffd"]
 
 
 def test_invalid_json_still_raises():
