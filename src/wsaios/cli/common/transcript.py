@@ -126,6 +126,9 @@ def _outcome_lines(task_id: str, entry: TranscriptStep) -> Iterator[Line]:
         yield "event", entry.event
     elif entry.event:
         yield "to answer", shlex.join(["wsaios", "task", "signal", task_id, entry.name, "--data", "true"])
+        if editable := entry.tool and entry.show.get("editable"):
+            edited = _text({"approved": True, "arguments": editable})
+            yield "to edit", shlex.join(["wsaios", "task", "signal", task_id, entry.name, "--data", edited])
     if entry.child and (entry.kind != "model" or entry.error):
         yield "child", f"{entry.child} ({entry.handler})"
     if entry.rows:

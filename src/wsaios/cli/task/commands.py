@@ -217,6 +217,8 @@ def signal(
     """Send an event, such as an approval, to a task. If the task isn't waiting yet, the event is saved for it.
 
     To answer a second question with the same event, pass its step's name as EVENT, or a new --idempotency-key.
+
+    To approve a tool call with an edited argument, pass --data '{"approved": true, "arguments": {"amount": 40}}'.
     """
     with open_client(ledger, as_json=as_json) as client:
         try:

@@ -12,6 +12,13 @@ MAX_WRITE_BYTES: Final = 8 << 20
 """The most bytes of keys and values in one write, so that it fits into one message between processes."""
 API_KEYS: Final = "api_keys"
 """The collection of the service's keys, by id. Revoking one is the only change to its record."""
+AUDIT: Final = "audit"
+"""The collection of the audit log, which is never pruned."""
+AUDITED_VALUES: Final = "audit.values"
+"""The collection that tells which audit entries quote a task's values, under its tenant and its `prefix_of`.
+
+A value is a list of the `RecordChange`s that remove the quotes, in msgpack.
+"""
 MODEL_CACHE: Final = "model_cache"
 """The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
 CACHED_BY_BATCH: Final = "model_cache.batches"

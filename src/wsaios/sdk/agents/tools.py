@@ -1,7 +1,7 @@
 """Make the calls of a tool steps."""
 
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial, wraps
@@ -16,8 +16,10 @@ from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.codec.records import fields_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CHANGED_CONTEXT, RETURNED_OBJECT
-from wsaios.sdk.agents.approvals import wait_for_denial
+from wsaios.kernel.functions.tool_approvals import ShownCall
+from wsaios.sdk.agents.approvals import Decision, wait_for_decision
 from wsaios.sdk.agents.block import Block, current_block, is_outside_scheduler
+from wsaios.sdk.agents.edited_calls import UnfitEdit, check_editable, with_edits
 from wsaios.sdk.agents.matching import CATCH_UP_S, note
 from wsaios.sdk.agents.running_steps import enter_step
 from wsaios.sdk.agents.snapshots import snapshot
@@ -35,10 +37,14 @@ def step(function: Callable[P, T], /) -> Callable[P, T]: ...
 
 
 @overload
-def step(*, approval: bool = False, timeout_s: float | None = None) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
+def step(
+    *, approval: bool = False, timeout_s: float | None = None, editable: Sequence[str] = ()
+) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 
 
-def step(function: Any = None, /, *, approval: bool = False, timeout_s: float | None = None) -> Any:
+def step(
+    function: Any = None, /, *, approval: bool = False, timeout_s: float | None = None, editable: Sequence[str] = ()
+) -> Any:
     """Decorate a tool so that each call is a step, and is not repeated when the handler starts again.
 
     Put it directly above the function, below the framework's decorator. The signature and the docstring stay as they
@@ -55,16 +61,13 @@ def step(function: Any = None, /, *, approval: bool = False, timeout_s: float | 
             data ``true`` or ``{"approved": true}`` approves the call. After any other data the tool does not run, and
             returns a text that tells the model so, with the ``reason`` in the data.
         timeout_s: A call is denied if no event comes in this time.
+        editable: The parameters that the approver may change. With ``{"approved": true, "arguments": {"amount": 40}}``
+            the tool runs with that amount. An approval with any other argument or key is refused.
     """
-    if not isinstance(approval, bool):
-        raise InvalidInput("approval", f"must be True or False, not {approval!r:.80}")
-    if timeout_s is not None:
-        seconds("timeout_s", timeout_s)
-        if not approval:
-            raise InvalidInput("timeout_s", "it limits the wait for an approval, so it needs approval=True")
+    _check_options(timeout_s, editable, approval=approval)
     if function is None:
-        return partial(step, approval=approval, timeout_s=timeout_s)
-    tool = _Tool(function, timeout_s, approval=approval)
+        return partial(step, approval=approval, timeout_s=timeout_s, editable=editable)
+    tool = _Tool(function, timeout_s, editable, approval=approval)
 
     @wraps(function)
     async def call_async(*args: Any, **kwargs: Any) -> Any:
@@ -86,6 +89,19 @@ def step(function: Any = None, /, *, approval: bool = False, timeout_s: float | 
         return block.block_on(work, tool.name, remedy)
 
     return call_async if inspect.iscoroutinefunction(function) else call_blocking
+
+
+def _check_options(timeout_s: float | None, editable: Sequence[str], *, approval: bool) -> None:
+    if not isinstance(approval, bool):
+        raise InvalidInput("approval", f"must be True or False, not {approval!r:.80}")
+    if timeout_s is not None:
+        seconds("timeout_s", timeout_s)
+        if not approval:
+            raise InvalidInput("timeout_s", "it limits the wait for an approval, so it needs approval=True")
+    if not isinstance(editable, list | tuple):
+        raise InvalidInput("editable", f"must be a list of parameter names, not {editable!r:.80}")
+    if editable and not approval:
+        raise InvalidInput("editable", "it says what an approver may change, so it needs approval=True")
 
 
 def idempotency_key() -> str:
@@ -127,24 +143,28 @@ def _as_step(stored_name: str, key: str) -> Iterator[None]:
 class _Tool:
     """A function that is marked with `step`."""
 
-    def __init__(self, function: Callable[..., Any], timeout_s: float | None, *, approval: bool) -> None:
+    def __init__(
+        self, function: Callable[..., Any], timeout_s: float | None, editable: Sequence[str], *, approval: bool
+    ) -> None:
         if not inspect.isroutine(function):
             reason = f"it is a {type(function).__name__}; put @step directly above the function, below other decorators"
             raise InvalidInput("function", reason)
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise InvalidInput("function", "a generator has no result to store; return a list instead")
+        check_editable(function, editable)
         self._names = ToolNames(function)
         self.name = self._names.tool
         self._function = function
         self._signature = inspect.signature(function)
         self._approval = approval
         self._timeout_s = timeout_s
+        self._editable = tuple(editable)
 
     def read(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> ToolArguments:
         """Return the arguments of a call. Raises `TypeError` if they do not fit."""
         return read_arguments(self._signature.bind(*args, **kwargs))
 
-    async def call(self, block: Block, arguments: ToolArguments, body: Callable[[], Any]) -> Any:
+    async def call(self, block: Block, arguments: ToolArguments, body: "partial[Any]") -> Any:
         """Return the stored result of a call, or else run it once it is approved."""
         if arguments.lookalikes:
             await block.journal.load_earlier()
@@ -154,7 +174,13 @@ class _Tool:
             name = block.call.matching.next_name(block.journal, identity.stem)
             if identity.asked is not None:
                 block.call.asked_tools.add(block.journal.stored_name(name))
-            if (denial := await self._admit(block, name, identity, arguments)) is not None:
+            denial, edits = await self._admit(block, name, identity, arguments)
+            if edits and block.journal.stored_name(name) not in block.journal.earlier.ended:
+                try:
+                    body = with_edits(body, edits)
+                except UnfitEdit as error:
+                    denial = f"The tool call was not run, because the approver has edited it and {error}"
+            if denial is not None:
                 return self._as_result(denial)
             try:
                 return await self._run(block, name, arguments, body)
@@ -164,8 +190,8 @@ class _Tool:
                     block.fail(error)
                 raise
 
-    async def _admit(self, block: Block, name: str, identity: Identity, arguments: ToolArguments) -> str | None:
-        """Check a call, and store that it was made, before it can have an effect. Return the text of a denial."""
+    async def _admit(self, block: Block, name: str, identity: Identity, arguments: ToolArguments) -> Decision:
+        """Check a call, and store that it was made, before it can have an effect."""
         journal = block.journal
         approval = journal.stored_name(APPROVE + name)
         beginning = journal.stored_name(BEGIN + name)
@@ -183,22 +209,24 @@ class _Tool:
         else:
             # A call that asked before a deploy removed the approval may have been denied.
             needs_approval = beginning not in earlier and await _has_decision(journal, APPROVE + name)
-        denial = None
+        decision = Decision(None, {})
         if needs_approval:
             if approval not in earlier:
                 _suggest_name(block)
-            denial = await self._ask(block, name, arguments.shown(identity.asked, is_renamed=identity.is_renamed))
+            decision = await self._ask(block, name, identity, arguments)
         else:
             await block.context.step(BEGIN + name, note)
-        if denial is None:
+        if decision.denial is None:
             # A parallel call may have failed the block meanwhile.
             block.use()
-        return denial
+        return decision
 
-    async def _ask(self, block: Block, name: str, shown: dict[str, Any]) -> str | None:
-        """Wait for a person's decision, as `wait_for_denial` does."""
-        decision = wait_for_denial(block.context, APPROVE + name, self.name, shown, self._timeout_s)
-        return await block.until_stopped(decision)
+    async def _ask(self, block: Block, name: str, identity: Identity, arguments: ToolArguments) -> Decision:
+        """Wait for a person's decision."""
+        shown = arguments.shown(identity.asked, is_renamed=identity.is_renamed)
+        editable = {parameter: arguments.data[parameter] for parameter in self._editable if parameter in arguments.data}
+        call = ShownCall(self.name, shown, editable)
+        return await block.until_stopped(wait_for_decision(block.context, APPROVE + name, call, self._timeout_s))
 
     def _as_result(self, denial: str) -> object:
         """Return a denial, as a pair for a tool that returns its content and an artifact, as LangChain's can."""

@@ -7,7 +7,8 @@ from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, T
 from pydantic_ai.capabilities import AbstractCapability
 from pydantic_ai.tools import AgentDepsT
 
-from wsaios.sdk.agents.approvals import wait_for_denial
+from wsaios.kernel.functions.tool_approvals import ShownCall
+from wsaios.sdk.agents.approvals import wait_for_decision
 from wsaios.sdk.pydantic_ai.scope import current_scope, digest
 from wsaios.sdk.pydantic_ai.steps import UNUSED
 
@@ -42,5 +43,6 @@ class Approvals(AbstractCapability[AgentDepsT]):
         # Only `Durability` sets this variable.
         if UNUSED.get(None) is None:
             await scope.require_durability("an agent without Durability() asks for an approval", event)
-        denial = await wait_for_denial(scope.context, event, call.tool_name, call.args_as_dict(), self.timeout_s)
-        return True if denial is None else ToolDenied(denial)
+        shown = ShownCall(call.tool_name, call.args_as_dict())
+        decision = await wait_for_decision(scope.context, event, shown, self.timeout_s)
+        return True if decision.denial is None else ToolDenied(decision.denial)

@@ -10,7 +10,7 @@ from wsaios.bootstrap.clock import IdClock
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.reports.views import moment
-from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.storage.record import AUDIT, RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
 from wsaios.server.access.identity import Identity
@@ -43,7 +43,7 @@ class AuditLog:
 
     def __init__(self, responder: Responder) -> None:
         self._ask = responder.ask
-        self._records = Records(responder.ask, "audit")
+        self._records = Records(responder.ask, AUDIT)
 
     async def add(self, identity: Identity, action: str, target: str) -> None:
         """Store an entry durably."""

@@ -273,7 +273,7 @@ def refund_handler(tool=refund):
     "answer, result",
     [
         (True, "refunded"),
-        ({"approved": True, "by": "Ann"}, "refunded"),
+        ({"approved": True, "reason": "Ann agrees"}, "refunded"),
         ({"approved": False}, "The tool call was denied."),
         ({"approved": False, "reason": "too much"}, "The tool call was denied: too much"),
         ("yes", "The tool call was denied."),

@@ -31,7 +31,7 @@ async def look_up(order: str) -> dict:
     return {"order": order, "total_cents": 4200}
 
 
-@step(approval=True)
+@step(approval=True, editable=["amount"])
 async def refund(amount: int) -> str:
     return f"paid {amount}"
 

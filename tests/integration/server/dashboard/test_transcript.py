@@ -100,6 +100,24 @@ def test_texts_stay_text_and_long_ones_are_folded_on_a_phone(page, key, http, ch
         assert ENGLISH.findall(" ".join(page.locator(".entry-header, .entry summary").all_text_contents())) == []
 
 
+@pytest.mark.parametrize(
+    "chinese, field, button", [(False, "Approve with amount", "Approve"), (True, "批准时使用的 amount", "批准")]
+)
+def test_an_approver_edits_an_amount_and_the_audit_log_has_both(served, page, chinese, field, button):
+    key = served.new_key(unique(), "admin")
+    http = served.client(key)
+    task = submit(http, "agent", {"calls": REFUND})
+    open_task(page, key, task, chinese=chinese)
+    page.get_by_label(field).fill("42")
+    page.get_by_role("button", name=button, exact=True).click()
+
+    assert finished(http, f"/tasks/{task}")["result"] == "Done: paid 42"
+    approval = page.locator(".entry[data-kind=approval]")
+    expect(approval).to_contain_text("amount4200")
+    expect(approval.locator(".reply")).to_contain_text(re.compile(r"amount\W*42\b"))
+    assert ok(http.get("/audit"))["items"][0]["target"].endswith("approved=True edited amount: 4200 -> 42")
+
+
 def test_an_ordinary_function_has_the_same_timeline(page, key, http):
     open_task(page, key, submit(http, "ordinary"))
     expect(labels(page)).to_have_text(["count", "pause", "ask", "go"])

@@ -11,6 +11,7 @@ import { workLink } from "../task_details.js";
 import { messageView, partViews } from "./messages.js";
 import { briefValue, foldedJson } from "./texts.js";
 
+const CALL_FIELDS = ["tool", "arguments", "editable"];
 const USUAL_ENDINGS = new Set(["stop", "tool_call", "tool_use", "end_turn"]);
 
 export const kindName = (kind) =>
@@ -73,7 +74,7 @@ function answerView(entry, tools) {
 
 /** Show what a wait asks. Nothing is folded while it is open, since an approval covers only what the person saw. */
 function question({ show, tool, state }) {
-  const isOnlyCall = tool && isObject(show) && Object.keys(show).every((name) => ["tool", "arguments"].includes(name));
+  const isOnlyCall = tool && isObject(show) && Object.keys(show).every((name) => CALL_FIELDS.includes(name));
   const shown = isOnlyCall ? (show.arguments ?? null) : show;
   return shown !== null && (state === "waiting" ? valueView(shown, { inFull: true }) : briefValue(shown));
 }

@@ -1,0 +1,55 @@
+"""What the approval of a tool call shows, and which answers it takes."""
+
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.functions.durable import approves
+from wsaios.kernel.functions.step_names import APPROVE
+
+_ANSWER_KEYS: Final = frozenset({"approved", "reason", "arguments"})
+
+
+class ShownCall(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The `show` of an approval. `editable` has the arguments that an answer may change, with their present values."""
+
+    tool: str
+    arguments: Any
+    editable: dict[str, Any] = {}
+
+
+def shown_call(step: str, show: bytes) -> ShownCall | None:
+    """Return the call that a wait asks to approve, or None if it is another wait. `show` is JSON."""
+    if not step.rpartition("/")[2].startswith(APPROVE):
+        return None
+    try:
+        return msgspec.json.decode(show, type=ShownCall)
+    except msgspec.DecodeError:
+        return None
+
+
+def edits_in(answer: object) -> dict[str, Any]:
+    """Return the arguments that an answer changes."""
+    edits = answer.get("arguments") if isinstance(answer, dict) and approves(answer) else None
+    return edits if isinstance(edits, dict) else {}
+
+
+def fault_in_answer(step: str, show: bytes, data: bytes) -> str:
+    """Say why a wait must not take an event with this data, or return an empty string. `show` and `data` are JSON.
+
+    Whoever sends a value that would be ignored believes that they have approved another call than the one that runs.
+    """
+    call = shown_call(step, show)
+    if call is None:
+        return ""
+    answer = msgspec.json.decode(data)
+    if not (isinstance(answer, dict) and approves(answer)):
+        return ""
+    if unknown := sorted(answer.keys() - _ANSWER_KEYS):
+        return f"an approval can have the keys 'approved', 'reason' and 'arguments', but not {unknown[0]!r:.80}"
+    if not isinstance(answer.get("arguments", {}), dict):
+        return "'arguments' must be an object with the new value of each edited argument"
+    if fixed := sorted(edits_in(answer).keys() - call.editable.keys()):
+        editable = ", ".join(map(repr, call.editable)) or "none"
+        return f"the argument {fixed[0]!r:.80} of {call.tool} can't be edited; editable arguments: {editable}"
+    return ""
