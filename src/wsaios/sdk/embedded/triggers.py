@@ -18,7 +18,7 @@ class TriggerDeclarations(ABC):
     """Provides `cron`, `at`, `on_event` and `on_change` for `Scheduler`.
 
     A trigger in code is declared again at every start. It is identified by its name, so it keeps its progress and picks
-    up any changes. Under ``--app``, a trigger that the code no longer declares is stopped. If you run the scheduler
+    up any changes. An application's workers stop a trigger that its code no longer declares. If you run the scheduler
     yourself, it goes on firing until `triggers.remove`.
     """
 

@@ -8,7 +8,7 @@ from tests.integration.engines.durable.conftest import LIMIT_S
 from tests.integration.scheduler.accounts.conftest import PRICE, asking, questions
 from tests.integration.scheduler.accounts.handlers import WAYS, start
 from tests.polling import eventually
-from wsaios import AsyncClient, Context, Scheduler, Settings, errors
+from wsaios import AsyncClient, Client, Context, Scheduler, Settings, errors
 from wsaios.kernel.costs.accounts import ACCOUNTS
 from wsaios.kernel.costs.usage import Cap
 from wsaios.scheduler.requests import ScanRecords
@@ -354,3 +354,17 @@ async def test_other_work_and_other_ledgers_stay_independent_of_a_handlers_task(
             return [(await task.status()).tenant for task in tasks]
 
     assert await (await scheduler.submit("order", tenant="acme")).result(LIMIT_S) == ["acme", "default", "default"]
+
+
+async def test_a_model_call_that_would_block_the_leaders_loop_is_refused(postgres, service):
+    url = postgres.fresh()
+    async with Scheduler(url, grace_s=0) as scheduler:
+        scheduler.add_model("chat", base_url=service.url)
+
+        @scheduler.handler(max_attempts=1)
+        async def blocks():
+            with Client(url) as client:
+                client.submit("model/chat", {"prompt": "hello"})
+
+        with pytest.raises(errors.TaskFailed, match="blocking the scheduler's event loop"):
+            await (await scheduler.submit("blocks")).result(LIMIT_S)

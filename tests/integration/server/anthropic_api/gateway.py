@@ -24,6 +24,7 @@ request_limit = "1/h"
 [access.quotas]
 monthly_tokens = {{ tokens = 0 }}
 monthly_cost = {{ cost = 0 }}
+unspent_cost = {{ cost = 1 }}
 monthly_with_retry = {{ tokens = 0, retry = true }}
 daily = {{ tokens = 0, period = "day" }}
 daily_without_retry = {{ tokens = 0, period = "day", retry = false }}

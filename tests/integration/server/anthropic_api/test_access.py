@@ -152,3 +152,10 @@ def test_a_standby_with_a_front_end_gives_the_same_answers(
             provider.script = lambda _: events({"choices": [{"index": 0, "delta": {"content": "Ha"}}]})
             assert events_in(http.post("/messages", json=request(stream=True)))[-1]["type"] == "error"
     assert not has_crash(standby.output), standby.output
+
+
+def test_a_model_without_a_price_is_refused_under_a_quota_on_cost(server, anonymous, provider):
+    headers = {"x-api-key": server.new_key("unspent_cost", "submitter")}
+    response = anonymous.post("/v1/messages", json=request(), headers=headers)
+    assert (response.status_code, provider.requests) == (403, [])
+    assert "has no price" in response.json()["error"]["message"]
