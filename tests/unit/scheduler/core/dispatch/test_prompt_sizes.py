@@ -7,10 +7,21 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
 from wsaios.config.sections.prices import Price
+from wsaios.definitions.batch_definitions import with_definition
 from wsaios.kernel.costs.usage import Cap, Spend
 from wsaios.kernel.ports.engine import Ended, Verdict
-from wsaios.kernel.ports.events import Act, HandlerRegistered, Reported, Scope, SetQuotas
-from wsaios.kernel.tasks.task import HandlerSpec, NewTask
+from wsaios.kernel.ports.events import (
+    Act,
+    HandlerRegistered,
+    OpenBatch,
+    Reported,
+    Scope,
+    SealBatch,
+    SetQuotas,
+    StageRows,
+)
+from wsaios.kernel.tasks.task import Batch, BatchState, Codec, HandlerSpec, NewTask
+from wsaios.scheduler.core.dispatch.spending import input_sizes
 
 SHORT, LONG = 40, 40_000
 OUTPUT_TOKENS = 50
@@ -127,3 +138,34 @@ def test_stored_text_counts_by_its_size_and_attachments_at_the_average(prompt, r
     job.pay()
     job.send([1] * 10, prompt)
     assert len(job.works) == running
+
+
+def test_a_running_call_keeps_its_size_while_those_of_finished_calls_are_dropped(monkeypatch):
+    monkeypatch.setattr(input_sizes, "_MIN_SIZES", 4)
+    job = Prompts()
+    job.cap("tokens", 30_000)
+    job.send([LONG])
+    long_call = job.works.pop()
+    for _ in range(20):
+        job.send([SHORT])
+        job.pay()
+    job.send([LONG] * 5)
+    assert len(job.works) == 1
+    assert len(job.core.cycle.caps._input_sizes._sizes) < 15  # noqa: SLF001  # nothing else shows the memory use
+    job.works.append(long_call)
+    job.pay()
+    assert 30_000 <= job.tokens < 50_000
+
+
+def test_a_row_of_a_batch_is_measured_by_its_prompt_and_not_by_its_unused_columns():
+    job = Prompts()
+    lengths = [SHORT] * 30 + [LONG] * 20
+    template = NewTask(MODEL, b"", codec=Codec.RAW)
+    meta = with_definition({}, {"prompt": "{text}", "token_budget": 50_000}, template, lambda _: None)
+    batch = job.ask(lambda token: OpenBatch(token, Batch(0, BatchState.STAGING, MODEL, "default", 0, meta=meta)))
+    rows = [json.dumps({"text": "x" * length, "unused": "x" * (LONG - length)}).encode() for length in lengths]
+    job.ask(lambda token: StageRows(token, batch, template, rows))
+    job.length_of = dict(zip(sorted(job.ledger.tables.payloads), lengths, strict=True))
+    job.ask(lambda token: SealBatch(token, batch))
+    job.pay()
+    assert 50_000 <= job.tokens < 70_000
