@@ -100,6 +100,10 @@ def test_each_row_of_a_merged_cell_has_its_format(tmp_path):
     assert [row.shown for row in table.rows()] == [{"rate": "50%"}] * 2
 
 
+def test_a_format_that_only_rounds_does_not_slow_the_reader_down():
+    assert [meaningful_format(code) for code in ("General", "#,##0.00", "0.0;[Red]-0.0")] == [None] * 3
+
+
 def test_a_format_beyond_the_limit_of_excel_is_ignored():
     assert meaningful_format("0%".rjust(255)) is not None
     assert meaningful_format("0%".rjust(256)) is None

@@ -236,6 +236,13 @@ def test_only_the_command_of_the_unfinished_batch_gets_the_earlier_rules(run, st
     assert "--sheet" in run(source, *CAPPED, "100000", status=2)
 
 
+def test_on_another_server_only_its_own_file_continues_the_unfinished_batch(run, stopped, provider, monkeypatch):
+    source = stopped("hidden")
+    monkeypatch.setenv("OPENAI_BASE_URL", provider.url.replace("127.0.0.1", "localhost"))
+    assert "--sheet" in run(source, *CAPPED, "100000", "--out", "other.csv", status=2)
+    assert "resuming" in run(source, *CAPPED, "100000")
+
+
 def test_a_batch_that_has_replaced_the_unfinished_one_is_found_again(run, stopped):
     source = stopped("formats")
     batch = run(source, "--fresh", "--json", *CAPPED, "100000")["id"]
