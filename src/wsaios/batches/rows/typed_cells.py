@@ -41,17 +41,6 @@ class _Unfit(ValueError):
     """The cell does not fit. The message continues a sentence that starts with the cell."""
 
 
-class _AmbiguousNumber(InvalidInput):
-    """A cell fits its argument with either decimal mark. `reason` keeps the options that it names."""
-
-    def __init__(self, name: str, cell: str, with_point: object, with_comma: object) -> None:
-        reason = f"{cell!r} can be read in two ways, and no number in the file shows its decimal mark"
-        reason += f"; for {with_point}, add " + option("decimal", ".")
-        reason += f"; for {with_comma}, add " + option("decimal", ",")
-        super().__init__(name, reason)
-        self.reason = reason
-
-
 class TypedCells:
     """Converts cells for the arguments that are annotated with a type other than `str`. False if there are none."""
 
@@ -122,8 +111,17 @@ def _only_fit(name: str, parsers: list[Parse], cell: str, decimal_comma: bool | 
         return _first_fit(parsers, cell, decimal_comma=True)
     with suppress(_Unfit):
         if (with_comma := _first_fit(parsers, cell, decimal_comma=True)) != with_point:
-            raise _AmbiguousNumber(name, cell, with_point, with_comma)
+            raise _two_readings(name, cell, with_point, with_comma)
     return with_point
+
+
+def _two_readings(name: str, cell: str, with_point: object, with_comma: object) -> InvalidInput:
+    reason = f"{cell!r} can be read in two ways, and no number in the file shows its decimal mark"
+    reason += f"; for {with_point}, add " + option("decimal", ".")
+    reason += f"; for {with_comma}, add " + option("decimal", ",")
+    error = InvalidInput(name, reason)
+    error.reason = reason  # with the options that it names, since the caller adds the row's place to it
+    return error
 
 
 def _first_fit(parsers: list[Parse], cell: Any, decimal_comma: bool) -> Any:

@@ -205,6 +205,8 @@ def _selection(callee: Callee, opened: OpenedInput) -> RowSelection:
     table = opened.table
     is_model = request.model is not None
     cells = None if is_model else _cells(callee.handler, spreadsheet=table.kind == "xlsx")
+    # A model's only number is its token limit. That is whole, so 1.200 between semicolons has one reading.
+    groups_with_points = is_model and table.delimiter == ";" and table.decimal_finder() is not None
     return RowSelection(
         opened.file.name,
         table.kind,
@@ -214,7 +216,7 @@ def _selection(callee: Callee, opened: OpenedInput) -> RowSelection:
         callee.required,
         callee.accepted,
         callee.prompts,
-        table.decimal_comma,
+        table.decimal_comma or groups_with_points,
         cells,
         opened.then_prompts,
         opened.attachments,
