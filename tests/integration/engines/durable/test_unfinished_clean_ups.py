@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from tests.integration.engines.durable import undoing
-from tests.integration.engines.durable.conftest import LIMIT_S, in_state
+from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspended
 from tests.integration.engines.durable.helpers import (
     advance,
     assert_nothing_follows,
@@ -478,6 +478,22 @@ async def test_a_running_function_with_nothing_to_undo_leaves_no_record(schedule
     await assert_nothing_follows(scheduler, task)
     assert effects == expected
     assert "clean-up" not in capfd.readouterr().err
+
+
+async def test_a_function_without_a_clean_up_leaves_no_record_if_it_is_cancelled_after_an_orderly_restart(tmp_path):
+    async def book(context: Context):
+        await context.wait_for("paid")
+
+    first, second = (Scheduler(f"sqlite:///{tmp_path}/work.db") for _ in range(2))
+    first.add_handler("book", book)
+    async with first:
+        task = await first.submit("book", order_key="seat")
+        await suspended(task)
+    async with second:
+        await second.cancel(task.id)
+        second.add_handler("next", lambda: None)
+        await (await second.submit("next", order_key="seat")).result(LIMIT_S)
+        assert not await second.unfinished_clean_ups()
 
 
 async def test_clean_up_must_be_a_boolean(scheduler):

@@ -100,9 +100,29 @@ def test_a_suspended_function_leaves_no_doubt_unless_release_0_15_suspended_it(r
     rig, task, fence = after_a_step()
     suspend(rig, task, fence, reports_clean_up=reports_clean_up)
     end_call(rig, task, fence, Report.FINISHED if reports_clean_up else "\x1eclean-up left")
+    if reports_clean_up:
+        wait(rig, rig.core.wake_us() - rig.now_us)
     rig.restart()
     act(rig, task, "cancel")
     assert problems(rig) == expected(report)
+
+
+@pytest.mark.parametrize(
+    "history", ["loss cancel", "cancel loss", "kill cancel", "restart cancel", "visit cancel restart"]
+)
+def test_a_suspended_call_that_is_lost_before_it_reports_leaves_a_doubt(history):
+    rig, task, fence = after_a_step()
+    suspend(rig, task, fence)
+    events = {
+        "loss": lambda: lose(rig, task, fence),
+        "kill": lambda: end_call(rig, task, fence, Report.UNKNOWN),
+        "cancel": lambda: act(rig, task, "cancel"),
+        "restart": rig.restart,
+        "visit": rig.visit,
+    }
+    for event in history.split():
+        events[event]()
+    assert [record.kind for record in records(rig)] == ["not_run"]
 
 
 @pytest.mark.parametrize("kind", ["sleep", "wait_for"])

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from wsaios.engines.invoke.durable.order import let_others_react
@@ -26,16 +27,15 @@ class RunningSteps:
 
     def __init__(self) -> None:
         self.tasks: dict[str, asyncio.Task[Outcome]] = {}
-        self._calls: set[StepCall] = set()
-        """The calls of the running steps, and those whose threads have outlasted their steps."""
+        self._cancelled_calls: list[StepCall] = []
+        """The calls of steps that have ended as cancelled. Their threads may still be running."""
         self._left: list[asyncio.Task[Outcome]] = []
         self._failures: set[asyncio.Task[None]] = set()
 
     async def run(self, name: str, call: StepCall, work: Coroutine[Any, Any, Outcome]) -> Outcome:
         """Await `work`, which calls the step's function and stores its outcome. It may outlast a cancellation."""
         self.tasks[name] = task = asyncio.create_task(work)
-        self._calls.add(call)
-        task.add_done_callback(lambda _: self._forget(name, call))
+        task.add_done_callback(partial(self._forget, name, call))
         try:
             return await asyncio.shield(task)
         except asyncio.CancelledError:
@@ -69,7 +69,7 @@ class RunningSteps:
     @property
     def is_busy(self) -> bool:
         """Whether a step, or the thread of one that has been cancelled, is still running."""
-        return bool(self.tasks) or any(map(_is_in_thread, list(self._calls)))
+        return bool(self.tasks) or any(map(_is_in_thread, self._cancelled_calls))
 
     async def wait_until_idle(self) -> None:
         """Return once `is_busy` is false. A timeout or a shutdown can't stop a thread, so it doesn't end this wait."""
@@ -77,10 +77,10 @@ class RunningSteps:
             with suppress(asyncio.CancelledError):
                 await asyncio.sleep(_STOP_CHECK_S)
 
-    def _forget(self, name: str, call: StepCall) -> None:
+    def _forget(self, name: str, call: StepCall, task: asyncio.Task[Outcome]) -> None:
+        if task.cancelled():
+            self._cancelled_calls = [*filter(_is_in_thread, self._cancelled_calls), call]
         del self.tasks[name]
-        if not _is_in_thread(call):
-            self._calls.remove(call)
 
 
 def _is_in_thread(call: StepCall) -> bool:

@@ -3,11 +3,14 @@
 A function has a clean-up if it begins a step, or reads `Context.cancelled`, while it handles its `CancelledError`.
 That code can't run once the function has left memory. So one that shows a clean-up as it is suspended for a sleep or
 an event fails, and one that shows none is *checked*: cancelling it before its next call leaves no doubt.
+
+A suspension marks the function as checked at once, which saves a write in the usual case. Until its call has confirmed
+that, the call is listed in one shared fact, so that the mark is taken back if the call or the leader dies first.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.functions.clean_ups import CleanUpReport, report_in
@@ -15,11 +18,14 @@ from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.ledger import QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.task import Body, Failure, Task
+from wsaios.scheduler.components.executor.values import Ref
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.unfinished import Unfinished
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.control import TaskControl
 
+_UNCONFIRMED: Final = ("clean_ups", "unconfirmed")
+_STORE_DELAY_US: Final = 200_000
 _MAX_ERROR_CHARS: Final = 500
 _CLEANS_UP_AT_WAIT: Final = (
     "the function begins a step or reads context.cancelled in an except or finally block around the wait {wait!r}. "
@@ -47,6 +53,9 @@ class CleanUpChecks:
     """Takes the reports of calls that end after their attempts are over.
 
     `note_report` gets those of cancelled tasks, as the call's end, its report and its exception.
+
+    Attributes:
+        store_at_us: When `settle` has to be called at the latest, if at all.
     """
 
     def __init__(
@@ -56,7 +65,10 @@ class CleanUpChecks:
         control: TaskControl,
         unfinished: Unfinished,
         note_report: Callable[[Ended, CleanUpReport | None, str], None],
+        facts: Iterable[tuple[str, str, Any]],
     ) -> None:
+        self.store_at_us: int | None = None
+        self._store_delay_us = _STORE_DELAY_US
         self._table = table
         self._store = store
         self._control = control
@@ -64,14 +76,56 @@ class CleanUpChecks:
         self._note_report = note_report
         # Each end comes with the `Reservation.long_wait` of its call.
         self._ends: list[tuple[Ended, str]] = []
+        stored: list[Ref] = next((value for *key, value in facts if tuple(key) == _UNCONFIRMED), [])
+        self._unconfirmed = {(task_id, fence) for task_id, fence in stored}
+        # Those of them whose marks are being taken back, and those that the fact has.
+        self._refuted: set[Ref] = set()
+        self._stored = set(self._unconfirmed)
+
+    @property
+    def active(self) -> bool:
+        """Whether `run` or `settle` has anything to do."""
+        return bool(self._unconfirmed or self._stored)
+
+    def call_suspended(self, task: Task) -> None:
+        """Mark a function as checked, because its call is being suspended and will report if it has a clean-up."""
+        self._store.durable_of(task).checked_fence = task.fence
+        self._unconfirmed.add((task.id, task.fence))
 
     def call_ended(self, end: Ended) -> None:
         """Keep a call's end for `run`, because the cancellation of its task may not have been processed yet."""
-        reservation = self._table.executor.slots.reservation((end.task, end.fence))
-        was_suspended = reservation is not None and reservation.unwinding
-        # A suspension marks the function as checked at once, which saves a write in the usual case.
-        if not was_suspended or CleanUpReport.SKIPPED in end.failed_steps:
+        ref = end.task, end.fence
+        if ref not in self._unconfirmed:
+            self._keep(end, "")
+        elif CleanUpReport.SKIPPED in end.failed_steps:
+            reservation = self._table.executor.slots.reservation(ref)
+            self._refuted.add(ref)
             self._keep(end, "" if reservation is None else reservation.long_wait)
+        elif end.failed_steps and CleanUpReport.UNKNOWN not in end.failed_steps:
+            self._unconfirmed.remove(ref)
+
+    def refute_lost(self) -> None:
+        """Assume that the suspended calls which are gone without a report have shown a clean-up."""
+        for ref in sorted(self._unconfirmed.difference(self._refuted, self._table.lineages.outliving)):
+            self._refuted.add(ref)
+            self._keep(Ended(*ref, Verdict.CANCELLED, failed_steps=(CleanUpReport.SKIPPED,)), "")
+
+    def settle(self) -> None:
+        """Store the unconfirmed calls. Dropping some waits briefly for a commit that has other things to write."""
+        table = self._table
+        if self._unconfirmed == self._stored:
+            self.store_at_us = None
+            return
+        self.store_at_us = self.store_at_us or table.now_us + self._store_delay_us
+        if not self._unconfirmed < self._stored or table.commit.writes() or self.store_at_us <= table.now_us:
+            self.store_at_us = None
+            self._stored = set(self._unconfirmed)
+            table.commit.facts.append((*_UNCONFIRMED, sorted(self._stored) or None))
+
+    def stop_delaying(self) -> None:
+        """Store every change at once from now on, because the scheduler is stopping."""
+        self._store_delay_us = 0
+        self.store_at_us = None
 
     def _keep(self, end: Ended, long_wait: str) -> None:
         self._ends.append((end, long_wait))
@@ -100,9 +154,16 @@ class CleanUpChecks:
         elif answer.tasks:
             # It has ended since the query.
             self._keep(end, long_wait)
+        else:
+            self._forget((end.task, end.fence))
+
+    def _forget(self, ref: Ref) -> None:
+        self._unconfirmed.discard(ref)
+        self._refuted.discard(ref)
 
     def _check(self, task: Task, fence: int, report: CleanUpReport, long_wait: str) -> None:
         """Record whether a call of an unfinished task has shown a clean-up, and fail the task if it must not."""
+        self._forget((task.id, fence))
         durable = task.body.durable
         call, earlier_call = latest_calls(task.body)
         if durable is None or (call != fence and report != CleanUpReport.SKIPPED):
