@@ -41,7 +41,7 @@ from wsaios.registry.handler_info import describe
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import A, Request
-from wsaios.sdk.client.call_client import ask_leader
+from wsaios.sdk.client.call_transport import ask_leader
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.reload.worker import WorkerConfig
 from wsaios.system.cpus import usable_cpu_count, usable_cpus

@@ -1,6 +1,7 @@
 """`AsyncClient` and `Client`, which offer the scheduler's operations to other processes."""
 
 import asyncio
+import copy
 import logging
 import math
 import os
@@ -51,6 +52,7 @@ from wsaios.sdk.client.blocking import (
     blocking,
 )
 from wsaios.sdk.client.blocking_operations import BlockingOperations
+from wsaios.sdk.client.call_transport import CallTransport
 from wsaios.sdk.client.goals import BlockingGoals, RemoteGoals
 from wsaios.sdk.client.handler_waits import outside_quota
 from wsaios.sdk.client.model_subtasks import blocking_error, blocks_leader, has_current_task, is_model_call_in_task
@@ -110,6 +112,9 @@ class AsyncClient(Operations, AsyncCalls):
         Unauthenticated: the address is that of a server, and no API key was given.
     """
 
+    _call_transport: CallTransport | None = None
+    """If it is set, every request is made in the name of the current call."""
+
     def __init__(
         self, ledger: str | Sequence[str] | None = None, *, retry_s: float = RETRY_S, api_key: str | None = None
     ) -> None:
@@ -139,6 +144,8 @@ class AsyncClient(Operations, AsyncCalls):
 
     @property
     def _transport(self) -> Transport:
+        if self._call_transport is not None:
+            return cast("Transport", self._call_transport)
         process = os.getpid()
         loop = asyncio.get_running_loop()
         if self._loops.setdefault(process, loop) is not loop:
@@ -227,14 +234,14 @@ class AsyncClient(Operations, AsyncCalls):
         await self._warn_if_unowned()
         return task
 
-    async def _client_of_call(self) -> "AsyncClient | None":
-        """Return the client that submits subtasks of the current call, if this client's ledger has that call's task."""
-        if not await has_current_task(self.status):
+    async def _client_of_call(self) -> Self | None:
+        """Return a copy that submits subtasks of the current call, if this client's ledger has that call's task."""
+        if self._call_transport is not None or not await has_current_task(self.status):
             return None
-        with processes.fork_lock():
-            from wsaios.sdk.client.call_client import call_client  # noqa: PLC0415  # it extends this class
-
-        return call_client()
+        of_call = copy.copy(self)
+        of_call._call_transport = CallTransport()  # noqa: SLF001  # the same class
+        of_call._skip_leader_checks()  # noqa: SLF001
+        return of_call
 
     def _submit_call(
         self, name: str, arguments: Mapping[str, object], options: Mapping[str, Any]

@@ -8,7 +8,7 @@ import msgspec
 from wsaios.engines.invoke.leader import LEADER
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ports.component_calls import ComponentCall, StateAccess, call_of
-from wsaios.sdk.client.call_client import current_attempts
+from wsaios.sdk.client.call_transport import current_attempts
 from wsaios.sdk.embedded.loop_binding import LoopBinding, LoopBoundProxy
 
 
