@@ -10,7 +10,7 @@ from tests.conformance.ledger.ledger_owner import LedgerOwner, batch, outcome, s
 from tests.integration.ledger.postgres.older import stop_migrations_at
 from tests.polling import until
 from wsaios.kernel.batches.answer_index import IndexEntry
-from wsaios.kernel.errors import LedgerOwned
+from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.ledger import EntriesOfRequests, LastOccurrences
 from wsaios.ledger.postgres.driver.address import address_of
 from wsaios.ledger.postgres.ledger import PostgresLedger
@@ -62,6 +62,13 @@ def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes_and_wa
         admin.execute(f"SET search_path = {schema}; CREATE ROLE {role} LOGIN")
         for objects in ("SCHEMA", "ALL TABLES IN SCHEMA", "ALL SEQUENCES IN SCHEMA"):
             admin.execute(f"GRANT ALL ON {objects} {schema} TO {role}")
+        admin.execute(f"REVOKE CREATE ON SCHEMA {schema} FROM {role}")
+        with (
+            closing(PostgresLedger(f"{postgres.url(user=role)}?schema={schema}")) as refused,
+            pytest.raises(LedgerUnavailable, match="needs CREATE on the schema"),
+        ):
+            refused.open(1, "without the privilege")
+        admin.execute(f"GRANT CREATE ON SCHEMA {schema} TO {role}")
         caplog.clear()
         owner = LedgerOwner(ledger)
         migrated, *warnings = caplog.messages

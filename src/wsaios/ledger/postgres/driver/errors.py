@@ -32,7 +32,10 @@ _TRANSLATIONS: Final[tuple[Translation, ...]] = (
     (
         asyncpg.InsufficientPrivilegeError,
         LedgerUnavailable,
-        "permission denied; make the user the owner of the schema and its tables, or grant it CREATE on the database",
+        (
+            "permission denied; make the user the owner of the schema and its tables; to migrate a ledger, it needs "
+            "CREATE on the schema, and to make one, CREATE on the database"
+        ),
     ),
     (
         ClientConfigurationError,
