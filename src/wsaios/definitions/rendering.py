@@ -1,7 +1,7 @@
 """Turn the rows of a batch into the arguments of its handlers, as its definition says.
 
-A batch whose definition `renders` stores each row as it was given, in JSON but under `Codec.RAW`. Earlier releases
-refuse that codec, so they fail such a row instead of sending it as it is. Each stage appends its result to the row.
+A batch whose definition `renders` stores each row as it was given, in JSON but under `Codec.RAW`, so that it is
+never taken for a handler's arguments. Each stage appends its result to the row.
 """
 
 from collections.abc import Iterable, Mapping
@@ -186,7 +186,7 @@ def row_with_arguments(columns: Mapping[str, Any], arguments: Mapping[str, Any])
 
 
 def unreadable_row(columns: Mapping[str, Any], reason: str) -> Mapping[str, Any]:
-    """Return a row to submit that fails for this reason, without a call. Earlier releases fail it too."""
+    """Return a row to submit that fails for this reason, without a call."""
     return {**columns, ARGUMENTS: {UNREADABLE: reason}}
 
 

@@ -34,7 +34,7 @@ WsaiosError
 ├── BatchStopped           the batch of a `map` stopped by itself; `rows` has the results so far
 ├── LockLost               a lock's lease ended before its block did
 ├── IllegalTransition      a bug in WSAIOS
-└── Fenced                 another scheduler has taken over the ledger; this one gives up ownership
+└── Fenced                 another scheduler has taken over the ledger; this one stops leading
 """
 
 from __future__ import annotations
@@ -619,7 +619,7 @@ class IllegalTransition(WsaiosError):
 
 
 class Fenced(WsaiosError):
-    """Another scheduler has taken over the ledger; this one gives up ownership."""
+    """Another scheduler has taken over the ledger; this one stops leading."""
 
     def __init__(self, ledger: str, epoch: int) -> None:
         super().__init__(f"{ledger}: epoch {epoch} has ended because another scheduler took over the ledger")

@@ -42,8 +42,8 @@ class Holder(msgspec.Struct, frozen=True):
     """The identity of the process that holds a ledger, as recorded in the lock file.
 
     `started` is the start time of the process, in the operating system's own unit. `is_run` marks a ``batch run``
-    or a `map` on a SQLite ledger, which other runs can join. `release` is empty up to 0.9.0, and on PostgreSQL.
-    `pid_namespace` tells apart containers that share a host name. It is empty up to 0.13.0, and on PostgreSQL.
+    or a `map` on a SQLite ledger, which other runs can join. `release` is empty on PostgreSQL.
+    `pid_namespace` tells apart containers that share a host name. It is empty on PostgreSQL.
     """
 
     kind: Kind

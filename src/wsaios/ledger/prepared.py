@@ -90,7 +90,7 @@ Makers = Mapping[str, Callable[[Commit], list[Write]]]
 class PreparedCommit(NamedTuple):
     """A snapshot of a commit's writes and queries, unaffected by later changes to the `Commit`."""
 
-    owner: dict[str, int]
+    leader: dict[str, int]
     families: list[tuple[str, list[Write]]]
     purged: list[tuple[int, int]]
     purge_rows: int
@@ -108,10 +108,10 @@ def prepare(ledger: str, commit: Commit, makers: Makers) -> PreparedCommit:
     if strays:
         raise LedgerBroken(ledger, f"{len(strays)} results belong to no finished task; nothing was written")
     commit = _with_packed_vectors(commit)
-    owner = {"epoch": commit.epoch, "id_high": commit.id_high, "now_us": commit.now_us}
+    leader = {"epoch": commit.epoch, "id_high": commit.id_high, "now_us": commit.now_us}
     families = [(family, list(_writes(commit, family, makers))) for family in FAMILIES if getattr(commit, family)]
     return PreparedCommit(
-        owner, families, list(commit.purged), commit.purge_rows, list(commit.questions), list(commit.fetch)
+        leader, families, list(commit.purged), commit.purge_rows, list(commit.questions), list(commit.fetch)
     )
 
 

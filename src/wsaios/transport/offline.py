@@ -106,7 +106,7 @@ class OfflineAccess:
         future: asyncio.Future[A] = asyncio.get_running_loop().create_future()
         self._pending.append(_Pending(operation, future, changes))
         if self._worker is None:
-            self._worker = asyncio.get_running_loop().create_task(self._run_pending(), name="wsaios-temporary-owner")
+            self._worker = asyncio.get_running_loop().create_task(self._run_pending(), name="wsaios-temporary-leader")
         return await future
 
     async def close(self) -> None:

@@ -10,10 +10,7 @@ from wsaios.kernel.functions.durable import TaskStep, prefix_of
 REQUESTS: Final = "durable.requests"
 """The record collection of kept model requests, by `request_key`, `answer_key` and `piece_key`."""
 REQUESTED: Final = "durable.requested"
-"""The record collection of the tasks that have `REQUESTS`.
-
-`FUNCTIONS` cannot serve for that: release 0.14.0 would prune its records, and leave the requests for good.
-"""
+"""The record collection of the tasks that have `REQUESTS`."""
 PAGE_ENTRIES: Final = 1000
 """The most entries of one `TranscriptPage`."""
 

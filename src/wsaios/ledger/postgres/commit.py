@@ -31,11 +31,11 @@ async def check_epoch(session: Session, ledger: str, leader: Mapping[str, int], 
     Raises:
         Fenced: the epoch is stale.
     """
-    write = _owner_write(leader, lease_us)
+    write = _leader_write(leader, lease_us)
     _check(ledger, write, await session.change(write.name, write.parameters))
 
 
-def _owner_write(leader: Mapping[str, int], lease_us: int) -> Write:
+def _leader_write(leader: Mapping[str, int], lease_us: int) -> Write:
     return Write(_OWNER_ADVANCE, {**leader, "lease_us": lease_us}, 1, "the epoch")
 
 
@@ -133,7 +133,7 @@ class CommitWriter:
     def _writes(self, batch: PreparedCommit) -> Iterator[Write]:
         """Yield a commit's writes in order, and call the failpoints between them."""
         self._failpoint("ledger.begin")
-        yield _owner_write(batch.owner, self._lease_us)
+        yield _leader_write(batch.leader, self._lease_us)
         self._failpoint("ledger.owner")
         for family, writes in batch.families:
             yield from (write for write in writes if self.checkpoints or write.name != CHECKPOINTS_REMOVE)

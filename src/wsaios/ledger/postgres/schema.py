@@ -140,7 +140,7 @@ async def require(session: Session, ledger: str, schema: str, *, any_schema: boo
 
     Raises:
         LedgerBroken, LedgerTooNew: see `version_of`.
-        LedgerUnavailable: the schema is missing, older or renamed; only an owner may fix that.
+        LedgerUnavailable: the schema is missing, older or renamed; only a leader may fix that.
     """
     known = len(migrations("postgres"))
     version = await version_of(session, ledger, schema)
@@ -161,7 +161,7 @@ async def require(session: Session, ledger: str, schema: str, *, any_schema: boo
 
 
 async def _is_upgrade_pending(session: Session, version: int) -> bool:
-    """Return whether another session holds the leader's lock, and has not yet recorded itself as the owner."""
+    """Return whether another session holds the leader's lock, and has not yet recorded itself in the ledger."""
     if await session.value("lock_holder") is None:
         return False
     return version == 0 or not await session.value("owner_leased")

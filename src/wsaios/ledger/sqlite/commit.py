@@ -48,7 +48,7 @@ class CommitWriter:
         self._run("commit_begin")
         try:
             self._failpoint("ledger.begin")
-            check_epoch(self._connection, self._sql["owner_advance"], self._ledger, batch.owner)
+            check_epoch(self._connection, self._sql["owner_advance"], self._ledger, batch.leader)
             self._failpoint("ledger.owner")
             for family, rows in batch.families:
                 for write in rows:

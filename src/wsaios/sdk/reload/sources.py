@@ -86,7 +86,7 @@ class ConfigFile:
 class ConfigKey:
     """The key in etcd. It holds TOML, or a `Change` as JSON.
 
-    While the key does not exist, the oldest key that starts with its name is used, as in earlier releases.
+    While the key does not exist, the oldest key that starts with its name is used.
 
     Attributes:
         change: Its last valid value, or None if it does not exist.

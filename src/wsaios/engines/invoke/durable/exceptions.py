@@ -27,7 +27,7 @@ class _Stored(msgspec.Struct, array_like=True):
 
     Attributes:
         classes: The (module, qualified name) of its class and then of each base class.
-        args, attributes: Plain JSON, which is all that release 0.3.0 writes and reads.
+        args, attributes: Plain JSON. The steps of release 0.3.0 have none of the later fields.
         members: The exceptions of a group.
         numbers: For an attribute that is an HTTP response, its public numbers, such as ``status_code``.
         exact: The attributes, including ``args``, as `packed` returns them.

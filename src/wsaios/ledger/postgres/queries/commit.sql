@@ -9,7 +9,7 @@
 -- which a scan would read from then on.
 
 -- name: commit_begin
--- Begin a write transaction. Two owners can conflict only on the owner row, which the next statement locks.
+-- Begin a write transaction. Two leaders can conflict only on the owner row, which the next statement locks.
 BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
 
 -- name: commit_end

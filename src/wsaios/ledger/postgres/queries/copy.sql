@@ -2,11 +2,11 @@
 -- Rows are written with COPY, so there are no statements that insert them.
 
 -- name: copy_owner
--- Select the session token of the current or last owner, the high-water marks, and the number of ready intake rows.
+-- Select the session token of the current or last leader, the high-water marks, and the number of ready intake rows.
 SELECT session, epoch, id_high, clock_us, clean, (SELECT count(*) FROM intake WHERE ready) AS waiting FROM owner;
 
 -- name: copy_epoch
--- Select the number of owners so far. 0 means that the ledger was never used, and its schema may be incomplete.
+-- Select the number of leaders so far. 0 means that the ledger was never used, and its schema may be incomplete.
 SELECT epoch FROM owner;
 
 -- name: copy_owner_raise

@@ -1,4 +1,4 @@
--- Statements on the intake, where clients enqueue work for the owner to admit, and on the `question` and `answer`
+-- Statements on the intake, where clients enqueue work for the leader to admit, and on the `question` and `answer`
 -- tables, which carry requests and responses between them.
 
 -- name: intake_ids
@@ -157,13 +157,13 @@ DELETE FROM intake WHERE batch IN (
 );
 
 -- name: ask
--- Send a request to the owner, under an id from intake_ids. The identity column is not used: it restarts at 1 after a
+-- Send a request to the leader, under an id from intake_ids. The identity column is not used: it restarts at 1 after a
 -- server crash, while a client may still be waiting for a response with that id.
 -- Parameters: question, body
 INSERT INTO question (id, at_us, body) OVERRIDING SYSTEM VALUE VALUES (:question::bigint, server_now_us(), :body::bytea);
 
 -- name: asked
--- Claim the pending requests, except those in progress. The owner that claims a request must respond to it. Also
+-- Claim the pending requests, except those in progress. The leader that claims a request must respond to it. Also
 -- deletes responses that were not collected within 60 s.
 -- Returns: (id, body)
 -- Parameters: in_hand
@@ -183,7 +183,7 @@ WITH over AS (DELETE FROM question WHERE id = :question::bigint)
 INSERT INTO answer (question, at_us, body) VALUES (:question::bigint, server_now_us(), :body::bytea) ON CONFLICT (question) DO NOTHING;
 
 -- name: in_hand
--- Return a row if the current owner has claimed the request and has not responded yet.
+-- Return a row if the current leader has claimed the request and has not responded yet.
 -- Parameters: question
 SELECT FROM question, owner WHERE id = :question::bigint AND one = 1 AND taken = epoch;
 
@@ -194,7 +194,7 @@ SELECT FROM question, owner WHERE id = :question::bigint AND one = 1 AND taken =
 DELETE FROM answer WHERE question = ANY (:questions::bigint[]) RETURNING question, body;
 
 -- name: withdraw
--- Withdraw a request that the client no longer waits for. Deletes a row only if no owner has claimed it.
+-- Withdraw a request that the client no longer waits for. Deletes a row only if no leader has claimed it.
 -- Parameters: question
 DELETE FROM question WHERE id = :question::bigint AND taken = 0;
 
@@ -256,8 +256,8 @@ SELECT EXISTS (
 SELECT pg_notify(:channel::text, '');
 
 -- name: notify_owner
--- Wake the owner, unless any client did so in the last 50 ms, in which case it is still polling (0008_bell.sql). A role
--- without access to the `intake_rung` sequence always notifies.
+-- Wake the leader, unless any client did so in the last 50 ms, in which case it is still polling (0008_bell.sql).
+-- A role without access to the `intake_rung` sequence always notifies.
 -- Parameters: channel
 SELECT pg_notify(:channel::text, '')
 FROM (SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS us) AS now

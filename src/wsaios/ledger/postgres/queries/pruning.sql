@@ -366,8 +366,8 @@ SELECT (SELECT count(*) FROM (SELECT * FROM ordered WHERE place IS NOT NULL EXCE
     + (SELECT count(*) FROM (SELECT * FROM entry WHERE id > 0 EXCEPT SELECT * FROM ordered) AS surplus);
 
 -- name: check_order_turns
--- Count tasks that no longer wait although they are not first in their queue, and first tasks that wait although no owner
--- will look at their queue again. Of a finished task that keeps the turn, the owner needs a fact.
+-- Count tasks that no longer wait although they are not first in their queue, and first tasks that wait although no
+-- leader will look at their queue again. Of a finished task that keeps the turn, the leader needs a fact.
 WITH entry AS (
     SELECT encode(value, 'escape')::bigint AS id, split_part(encode(key, 'escape'), '/', 1) AS queue,
         row_number() OVER (PARTITION BY split_part(encode(key, 'escape'), '/', 1) ORDER BY key) = 1 AS is_first

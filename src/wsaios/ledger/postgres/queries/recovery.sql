@@ -1,15 +1,15 @@
--- Statements that take and release ownership, and load the state that a new owner needs before its first commit.
--- The owner lock is an advisory lock with two keys: 1465073993 ("WSAI", as in the SQLite header) and the hash of the
+-- Statements that take and release the leadership, and load the state that a new leader needs before its first commit.
+-- The leader lock is an advisory lock with two keys: 1465073993 ("WSAI", as in the SQLite header) and the hash of the
 -- schema name.
 
 -- name: lock_take
--- Try to take the owner lock, which is held until this session ends. Returns false if another session holds it.
+-- Try to take the leader lock, which is held until this session ends. Returns false if another session holds it.
 -- Parameters: schema
 SELECT pg_try_advisory_lock(1465073993, hashtext(:schema::text));
 
 -- name: lock_holder
--- Select the server pid of the other session that holds the owner lock, if any. The schema name comes from search_path
--- because `current_schema()` is NULL until the first owner has created the schema.
+-- Select the server pid of the other session that holds the leader lock, if any. The schema name comes from search_path
+-- because `current_schema()` is NULL until the first leader has created the schema.
 SELECT pid FROM pg_locks
 WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = 1465073993
     AND objid = (hashtext(btrim(current_setting('search_path'), '"'))::bigint & 4294967295)::oid AND pid <> pg_backend_pid()
@@ -17,7 +17,7 @@ WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = 146507399
 
 -- name: session_busy
 -- Check whether a session is making progress. It is if its state changed in the last second, if the server has been
--- running its statement or waiting for a lock for less than a minute (the owner's own response timeout), or if another
+-- running its statement or waiting for a lock for less than a minute (the leader's own response timeout), or if another
 -- session advertises an unexpired lease for it.
 -- Parameters: pid
 SELECT EXISTS (
@@ -71,12 +71,12 @@ SELECT EXISTS (
 );
 
 -- name: lock_break
--- Terminate the session of an owner that is dead or whose lease has expired. This releases its lock.
+-- Terminate the session of a leader that is dead or whose lease has expired. This releases its lock.
 -- Parameters: pid
 SELECT pg_terminate_backend(:pid::integer);
 
 -- name: lock_release
--- Release the owner lock.
+-- Release the leader lock.
 -- Parameters: schema
 SELECT pg_advisory_unlock(1465073993, hashtext(:schema::text));
 
@@ -143,24 +143,24 @@ WHERE nspname = :schema::text
 
 -- name: owner_now
 -- Select the owner row and the time left on its lease, in µs by the database's clock. That time is negative if the
--- lease has expired, and NULL if the owner has closed the ledger.
+-- lease has expired, and NULL if the leader has closed the ledger.
 SELECT
     epoch, session, kind, host, pid, boot_id, started, who, since_us,
     lease_until_us - (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS left_us, clean
 FROM owner WHERE one = 1;
 
 -- name: owner_clock
--- Select the time of the latest commit or change of owner.
+-- Select the time of the latest commit or change of leader.
 SELECT clock_us FROM owner;
 
 -- name: owner_leased
--- Check whether an owner has a lease that has not expired.
+-- Check whether a leader has a lease that has not expired.
 SELECT EXISTS (SELECT FROM owner WHERE lease_until_us > (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
 
 -- name: server_was_away
--- Check whether the server has started, recovered or been promoted since the owner last renewed its lease. That renewal
--- came after since_us (by the owner's clock, which may be behind) and not long before the lease expired. For an
--- unprivileged user, the only sign of crash recovery without a restart is that the statistics were reset.
+-- Check whether the server has started, recovered or been promoted since the leader last renewed its lease. That
+-- renewal came after since_us (by the leader's clock, which may be behind) and not long before the lease expired. For
+-- an unprivileged user, the only sign of crash recovery without a restart is that the statistics were reset.
 -- Parameters: lease_us
 SELECT extract(epoch FROM greatest(pg_postmaster_start_time(), stats_reset, pg_last_xact_replay_timestamp())) * 1000000
     > greatest(since_us, lease_until_us - :lease_us::bigint - 60000000)
@@ -175,7 +175,7 @@ SELECT to_regclass('copying') IS NOT NULL;
 SELECT source FROM copying;
 
 -- name: owner_take
--- Become the owner under a new epoch.
+-- Become the leader under a new epoch.
 -- Parameters: slot (0 for a client, NULL for the next id slot), session, kind, host, pid, boot_id, started, who,
 --     now_us, lease_us
 UPDATE owner SET
@@ -197,7 +197,7 @@ WHERE inhparent = 'outcome'::regclass AND relname ~ '^outcome_[0-9]{8}$' ORDER B
 SELECT day_make(:day::integer);
 
 -- name: owner_leave
--- Record that the owner of this epoch shut down cleanly. A client keeps the previous owner's `clean` flag.
+-- Record that the leader of this epoch shut down cleanly. A client keeps the previous leader's `clean` flag.
 -- Parameters: epoch
 UPDATE owner SET clean = clean OR slot <> 0, lease_until_us = NULL WHERE epoch = :epoch::bigint;
 
@@ -250,7 +250,7 @@ SELECT shard FROM step WHERE shard IS NOT NULL;
 SELECT id, state, handler, tenant, created_us, sealed_us, rows, keep, key, ranges, ended, meta FROM batch WHERE unfinished ORDER BY id;
 
 -- name: tasks_running
--- Select the tasks that were in flight when the last owner stopped.
+-- Select the tasks that were in flight when the last leader stopped.
 SELECT id, shard, state, fence, key, due_us, expires_us, body FROM live WHERE state = 3 AND state <> 2 ORDER BY id;
 
 -- name: releases_all

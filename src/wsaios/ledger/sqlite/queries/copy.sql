@@ -2,12 +2,12 @@
 -- In that format, names are bytes (as on PostgreSQL, because they may contain U+0000) and bodies are JSON strings.
 
 -- name: copy_owner
--- Select the session token of the current or last owner, the high-water marks, and 0 for the intake, which SQLite
+-- Select the session token of the current or last leader, the high-water marks, and 0 for the intake, which SQLite
 -- lacks.
 SELECT session, epoch, id_high, clock_us, clean, 0 AS waiting FROM owner;
 
 -- name: copy_epoch
--- Select the number of owners so far. 0 means that the ledger was never used, and its schema may be incomplete.
+-- Select the number of leaders so far. 0 means that the ledger was never used, and its schema may be incomplete.
 SELECT epoch FROM owner;
 
 -- name: copy_owner_raise

@@ -293,8 +293,8 @@ SELECT (SELECT count(*) FROM (SELECT * FROM ordered WHERE position IS NOT NULL E
     + (SELECT count(*) FROM (SELECT * FROM entry WHERE id > 0 EXCEPT SELECT * FROM ordered WHERE position IS NOT NULL));
 
 -- name: check_order_turns
--- Count tasks that no longer wait although they are not first in their queue, and first tasks that wait although no owner
--- will look at their queue again. Of a finished task that keeps the turn, the owner needs a fact.
+-- Count tasks that no longer wait although they are not first in their queue, and first tasks that wait although no
+-- leader will look at their queue again. Of a finished task that keeps the turn, the leader needs a fact.
 WITH entry AS (
     SELECT CAST(CAST(value AS TEXT) AS INTEGER) AS id, substr(key, 1, instr(key, '/') - 1) AS queue,
         row_number() OVER (PARTITION BY substr(key, 1, instr(key, '/')) ORDER BY key) = 1 AS is_first

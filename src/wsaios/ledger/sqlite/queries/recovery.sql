@@ -1,4 +1,4 @@
--- Statements that take and release ownership, and load the state that a new owner needs before its first commit.
+-- Statements that take and release the leadership, and load the state that a new leader needs before its first commit.
 
 -- name: copying_there
 -- Check whether this ledger is an unfinished copy.
@@ -9,11 +9,11 @@ SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'copying');
 SELECT source FROM copying;
 
 -- name: owner_since
--- Select the time at which the last owner opened the ledger.
+-- Select the time at which the last leader opened the ledger.
 SELECT since_us FROM owner;
 
 -- name: owner_take
--- Become the owner under a new epoch.
+-- Become the leader under a new epoch.
 -- Parameters: slot (0 for a client, NULL for the next id slot), session, host, pid, boot_id, started, who, now_us
 UPDATE owner SET
     epoch = epoch + 1, slot = coalesce(:slot, 1 + (epoch + 1) % 1022), session = :session, host = :host, pid = :pid,
@@ -22,7 +22,7 @@ UPDATE owner SET
 RETURNING epoch, slot, id_high, clock_us;
 
 -- name: owner_leave
--- Record that the owner of this epoch shut down cleanly. A client keeps the previous owner's `clean` flag.
+-- Record that the leader of this epoch shut down cleanly. A client keeps the previous leader's `clean` flag.
 -- Parameters: epoch
 UPDATE owner SET clean = 1 WHERE epoch = :epoch AND slot <> 0;
 
@@ -82,7 +82,7 @@ SELECT json_group_array(json_array(
 )) FROM (SELECT * FROM batch INDEXED BY batch_unfinished WHERE unfinished = 1 ORDER BY id);
 
 -- name: tasks_running
--- Select the tasks that were in flight when the last owner stopped.
+-- Select the tasks that were in flight when the last leader stopped.
 -- Returns: [task, …]
 SELECT json_group_array(json_array(id, shard, state, fence, key, due_us, expires_us, json(body), fence)) FROM (
     SELECT * FROM live INDEXED BY live_by_state WHERE state = 3 AND state <> 2 ORDER BY id

@@ -1,4 +1,4 @@
--- What a standby reads to follow the owner's facts.
+-- What a standby reads to follow the leader's facts.
 
 -- name: facts_rows
 -- Select all facts, one a row.
