@@ -107,9 +107,9 @@ def test_times_and_bounds_are_those_of_the_code() -> None:
         prose(name) for name in ("explanation/ledger.md", "how-to/use-transactions.md", "explanation/guarantees.md")
     )
     assert f"the retention time ({RETENTION_S / DAY_S:g} days)" in ledger
-    assert f"its window of {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in ledger
+    assert f"until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after the task has ended" in ledger
     assert f"a history of more than {HISTORY_KEPT}" in ledger
-    assert f"valid for {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in crash
+    assert f"last until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after their task has ended" in crash
     assert f"`grace_s` ({GRACE_S:g}) seconds" in prose("reference/workers.md")
     assert f"`retry_s` ({RETRY_S:g}) seconds" in prose("how-to/use-a-client.md")
     assert MAX_RESULT_BYTES == MAX_PAYLOAD_BYTES == 1 << 20
@@ -123,7 +123,7 @@ def test_the_pages_that_warn_of_deletion_give_the_retention_time() -> None:
     for page in ("../README.md", "tutorials/web-application.md", "how-to/write-a-handler.md"):
         assert f"deleted after {days} days" in prose(page), page
     assert f"在 {days} 天后删除" in text("../README.zh-CN.md")
-    assert f"That key lasts {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in prose("tutorials/durable-agent.md")
+    assert f"The key lasts until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days" in prose("tutorials/durable-agent.md")
 
 
 def test_public_names_that_are_mentioned_exist() -> None:
