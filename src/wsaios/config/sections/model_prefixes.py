@@ -4,7 +4,7 @@ Without `backend`, the prefix chooses the backend, and the server is asked for `
 sent as it is written, which some gateways need. Those are the two *readings* of the name.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -21,6 +21,12 @@ def declared_model(path: str, name: str, table: Mapping[str, Any]) -> ModelConfi
     Raises:
         InvalidInput: its `field` is the path of the offending key, starting with `path`.
     """
+    if "backend" not in table and len(set(_backends_in(_models_in(table)))) > 1:
+        reason = (
+            "is required, because the prefixes of these names choose different APIs, and all endpoints get the same "
+            "API and default key. Set it, and write each name as its server expects it"
+        )
+        raise InvalidInput(key_path(path, "backend"), reason)
     implied = with_backend(name, table)
     if "backend" not in table and implied.get("backend") == ANTHROPIC and _are_own_servers(_urls_in(table)):
         reason = (
@@ -40,8 +46,7 @@ def with_backend(name: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
     if "backend" in table:
         return table
     endpoints = _endpoints_in(table)
-    endpoint_models = [endpoint.get("model") for endpoint in endpoints if isinstance(endpoint, Mapping)]
-    backend = _first_backend([table.get("model"), *endpoint_models, name])
+    backend = _first_backend([*_models_in(table), name])
     if backend is None:
         return table
 
@@ -86,5 +91,13 @@ def _urls_in(table: Mapping[str, Any]) -> list[object]:
     return [settings.get("base_url") for settings in (table, *_endpoints_in(table)) if isinstance(settings, Mapping)]
 
 
+def _models_in(table: Mapping[str, Any]) -> list[object]:
+    return [settings.get("model") for settings in (table, *_endpoints_in(table)) if isinstance(settings, Mapping)]
+
+
+def _backends_in(names: Iterable[object]) -> Iterator[str]:
+    return filter(None, (backend_in(str(name)) for name in names))
+
+
 def _first_backend(names: Iterable[object]) -> str | None:
-    return next(filter(None, (backend_in(str(name)) for name in names)), None)
+    return next(_backends_in(names), None)

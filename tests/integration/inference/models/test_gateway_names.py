@@ -95,6 +95,15 @@ def test_a_providers_own_server_needs_no_backend(url):
         assert (config.backend, config.model) == ("anthropic", "claude-haiku-4-5")
 
 
+@pytest.mark.parametrize("models", [("openai:gpt-6-luna", CLAUDE), (CLAUDE, "openai:gpt-6-luna")])
+@pytest.mark.parametrize("second", [GATEWAY, {"base_url": "https://api.anthropic.com"}])
+def test_endpoints_with_different_prefixes_need_a_backend(models, second):
+    endpoints = [{**GATEWAY, "model": models[0]}, {**second, "model": models[1]}]
+    with pytest.raises(InvalidInput, match=r"backend: is required.*different APIs"):
+        declared_model("", "chat", {"endpoints": endpoints})
+    assert declared_model("", "chat", {"endpoints": endpoints, "backend": "openai"}).backend == "openai"
+
+
 def test_a_malformed_endpoint_is_reported_as_such():
     with pytest.raises(InvalidInput, match="endpoints"):
         declared_model("", "chat", {"model": CLAUDE, "endpoints": ["gateway"]})
