@@ -12,6 +12,7 @@ from wsaios.kernel.ports.durable_events import WatchStep, WriteStep
 from wsaios.kernel.ports.engine import Freed, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope
 from wsaios.kernel.states import State
+from wsaios.kernel.tasks.stage import Stage
 from wsaios.kernel.tasks.task import Failure, NewTask, Options
 from wsaios.scheduler.core.durable.cancelled_functions import calls_of_cancelled_functions
 
@@ -72,6 +73,14 @@ def test_a_task_that_fails_runs_no_undo_until_its_replay_is_cancelled():
     _, fence = started(rig)
     act(rig, task, "cancel")
     end_call(rig, task, fence)
+    assert run_undos(rig) == ["free"]
+
+
+def test_an_undo_that_an_earlier_stage_left_open_runs_too():
+    rig, task, fence = after_a_step(then=(Stage("absent"),))
+    open_undo(rig, task, fence, "free")
+    end_call(rig, task, fence, verdict=Verdict.SUCCEEDED, result=b"1")
+    act(rig, task, "cancel")
     assert run_undos(rig) == ["free"]
 
 

@@ -8,7 +8,7 @@ from wsaios.kernel.functions.clean_ups import LISTED_US, RECENTLY_UNFINISHED
 from wsaios.kernel.functions.clean_ups import CleanUpReport as Report
 from wsaios.kernel.ports.durable_events import DeliverSignal, ReadSteps
 from wsaios.kernel.ports.engine import AttemptRef, Verdict, WorkerLost
-from wsaios.kernel.ports.events import Act, HandlerRegistered, Reported, Scope
+from wsaios.kernel.ports.events import Act, HandlerRegistered, Reported, RequeueRunning, Scope
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.stage import Stage
 from wsaios.kernel.tasks.task import Failure, HandlerSpec, NewTask
@@ -173,6 +173,20 @@ def test_a_function_that_has_woken_stays_checked_until_it_may_have_moved_on(endi
         end_call(rig, task, fence, *([] if ending == "unbegun" else [Report.REPLAYING]))
     act(rig, task, "cancel")
     assert [record.kind for record in records(rig)] == kinds
+
+
+@pytest.mark.parametrize("report", [Report.FINISHED, Report.SKIPPED])
+@pytest.mark.parametrize("is_stopping", [False, True])
+def test_a_suspension_leaves_no_fact_behind_once_its_call_has_reported(report, is_stopping):
+    rig, task, fence = after_a_step()
+    suspend(rig, task, fence, "call")
+    end_call(rig, task, fence, report)
+    if is_stopping:
+        rig.step(RequeueRunning(frozenset()))
+    else:
+        wait(rig, 1_000_000)
+    assert ("clean_ups", "unconfirmed") not in [key for key, (text, _) in rig.ledger.tables.facts.items() if text]
+    assert rig.core.functions.next_us() is None
 
 
 def test_a_late_report_of_a_clean_up_takes_back_the_check_for_the_next_call():
