@@ -160,9 +160,14 @@ async def test_a_clean_up_that_a_shutdown_interrupts_is_recorded_after_the_resta
     assert status.unfinished_clean_up.kind == "failed"
 
 
-async def test_a_clean_up_step_that_is_itself_cancelled_has_not_finished(scheduler):
-    async def free():
+@pytest.mark.parametrize("times_out", [False, True])
+async def test_a_clean_up_step_that_is_itself_cancelled_has_not_finished(scheduler, times_out):
+    async def cancels_itself():
         raise asyncio.CancelledError
+
+    async def free_in_time(context):
+        async with asyncio.timeout(0.05):
+            await context.step("free", asyncio.Event().wait)
 
     @scheduler.handler()
     async def book(context: Context):
@@ -170,7 +175,7 @@ async def test_a_clean_up_step_that_is_itself_cancelled_has_not_finished(schedul
             await context.step("hold", asyncio.sleep, 0)
             await context.step("ship", asyncio.Event().wait)
         finally:
-            await context.step("free", free)
+            await (asyncio.create_task(free_in_time(context)) if times_out else context.step("free", cancels_itself))
 
     task = await scheduler.submit("book")
     await has_step(task, "hold")
