@@ -2,8 +2,8 @@
 
 METHODS = {
     "Operations": """
-        alerts arguments attention batch_status batches cancel cancel_all delete_batch drain_worker emit flush
-        goal_cycles history limit lock order_by overview pause published quota replay resume retry rollout
+        alerts arguments attention batch_status batches cancel cancel_all chat chats delete_batch drain_worker
+        emit flush goal_cycles history limit lock order_by overview pause published quota replay resume retry rollout
         rollout_status route run_definition run_end run_result run_status run_steps runs search_runs search_tasks
         set_quota signal signal_task state_history status stream task_logs task_steps task_transcript tasks
         unfinished_clean_ups update_batch update_run usage wait why workers
@@ -14,13 +14,14 @@ METHODS = {
     """,
     "Batch": "cancel id status wait",
     "BatchView": "done finished",
+    "Chat": "delete read_file send stop turns",
     "Client": """
         as_completed cancel close delete_batch emit enqueue limit lock map pause publish replay result resume retry
         run_workflow set_quota signal signal_task stream submit submit_many update_batch update_run with_options
     """,
     "Context": """
-        at_most_once attempt batch_id blocking call call_many cancelled checkpoint gpus key logger on_cancel progress
-        save saved sleep state step task_id task_ids tenant tenants traceparent used wait_for write
+        at_most_once attempt batch_id blocking call call_many cancelled checkpoint gpus history key logger on_cancel
+        progress save saved sleep state step task_id task_ids tenant tenants traceparent used wait_for write
     """,
     "GoalQueue": "add all feedback find finish get get_next load mark open pause report resume update",
     "ModelInput": "text",

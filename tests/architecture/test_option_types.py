@@ -35,6 +35,7 @@ ACCEPTED = {
     "submit": TASK,
     "submit_in": TASK,
     "with_options": TASK,
+    "chat": TASK - {"order_key", "then", "depends_on", "idempotency_key"},
     "submit_many": BATCH,
     "update_batch": {*CHANGEABLE},
     "call": {*TASK, "stream"} - {*_REFUSED_CHILD_OPTIONS},

@@ -125,6 +125,31 @@ class SubmitOptions(SubmitOptionsWithoutThen, _Then, total=False):
     """The options of `Scheduler.submit`, `with_options` and `submit_in`."""
 
 
+class ChatOptions(TypedDict, total=False):
+    """The options of `chat`, which apply to each turn."""
+
+    tenant: str | None
+    max_cost: float | None
+    priority: int | None
+    lane: str | None
+    timeout_s: float | None
+    max_attempts: int | None
+    backoff_initial_s: float | None
+    backoff_factor: float | None
+    backoff_max_s: float | None
+    delivery: Delivery | None
+    delay_s: float | None
+    concurrency_key: str | None
+    concurrency_limit: int | None
+    resources: Mapping[str, float] | None
+    costs: Mapping[str, float] | None
+    callback: str | None
+    run_at: datetime | float | None
+    deadline: datetime | float | None
+    expires_at: datetime | float | None
+    traceparent: str | None
+
+
 class SubmitManyOptions(_DirectTask, _TopLevel, _Batch, _Then, total=False):
     """The options of `Scheduler.submit_many`."""
 

@@ -11,6 +11,7 @@ import msgspec
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.costs.accounts import LINEAGE
 from wsaios.kernel.tasks.task import DEFAULT_TENANT
+from wsaios.scheduler.requests import SendMessage
 from wsaios.scheduler.service.accounts import CallOf
 from wsaios.sdk.identifiers import Rows
 
@@ -53,6 +54,14 @@ class Subtasks:
             options = {**options, "tenant": tenant}
         self._count(options["tenant"], data)
         return options
+
+    def for_chat(self, request: Any) -> Any:
+        """Give a chat's request the call's tenant unless it names one, and a new turn the call as its parent."""
+        request = msgspec.structs.replace(request, tenant=request.tenant or self.tenant())
+        if not isinstance(request, SendMessage):
+            return request
+        options = self.options({**request.options, "tenant": request.tenant}, request.message.text)
+        return msgspec.structs.replace(request, options=options)
 
     def rows(self, options: Mapping[str, Any], rows: Rows) -> Rows:
         """Return the rows of a batch with these completed options. Each is counted as it is read."""

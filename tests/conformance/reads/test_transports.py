@@ -19,7 +19,7 @@ from wsaios.transport.connect import transport_for
 
 PARTS_OF_A_STREAM = {requests.FollowNext, requests.FollowEnd}
 """`Transport.follow` sends these after `FollowOpen`."""
-REFUSED_OVER_HTTP = {requests.GetRecords, requests.ScanRecords}
+REFUSED_OVER_HTTP = {requests.GetRecords, requests.ScanRecords, requests.TurnHistory}
 RETRY_S = 30
 
 
@@ -58,6 +58,7 @@ async def fill_and_read(url, served, fingerprints):
         http = connect(served.url, ADMIN_KEY)
         all_examples = [
             *await examples.tasks(client),
+            *await examples.chats(client),
             *await examples.batches(client, own, fingerprints),
             *await examples.batch_keys([own, http]),
             *await examples.workflows(client, own),

@@ -14,6 +14,7 @@ from wsaios.engines.invoke.signatures.result_types import (
     Returns,
     Rows,
 )
+from wsaios.kernel.chats.history import Api
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.option_types import (
     CallManyOptions,
@@ -197,6 +198,10 @@ class BlockingContext:
             )
         )
         return results
+
+    def history(self, api: Api, *, last: int | None = None) -> list[Any]:
+        """Return the chat of this turn as messages; see `Context.history`."""
+        return self._wait(self._context.history(api, last=last))
 
     def sleep(self, name: str, seconds: float) -> None:
         """Sleep as a step; see `Context.sleep`."""

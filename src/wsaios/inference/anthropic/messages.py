@@ -149,6 +149,14 @@ def _file(file: dict[str, Any]) -> Block:
     return block | {"title": file["filename"]} if block["type"] == "document" and file.get("filename") else block
 
 
+def inlined(block: Block) -> Block:
+    """Return a copy of a native block that Claude takes. A stored file arrives as a data URL, which it refuses."""
+    match block:
+        case {"source": {"type": "url", "url": str(url)}} if url.startswith("data:"):
+            return block | _inline(url)
+    return {**block}
+
+
 def _inline(url: str) -> Block:
     """Return the block for a data URL."""
     head, comma, data = url.partition(",")

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 
-from wsaios.inference.anthropic.messages import Block
+from wsaios.inference.anthropic.messages import Block, inlined
 from wsaios.inference.endpoints.api_key import ApiKey
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.native_messages import NATIVE_EVENTS
@@ -27,7 +27,7 @@ def native_conversation(messages: object) -> tuple[list[Block], list[dict[str, A
         content = [{"type": "text", "text": turn.content}] if isinstance(turn.content, str) else turn.content
         if not all(isinstance(block.get("type"), str) for block in content):
             raise InvalidRequest("the messages are not in Anthropic's format: a block has no type")
-        blocks = [{**block} for block in content]
+        blocks = [inlined(block) for block in content]
         if turn.role == "system":
             system += blocks
         else:

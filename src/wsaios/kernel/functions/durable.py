@@ -143,6 +143,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
         holds_key: The call has a concurrency key, so it must be parked as soon as it waits for a child.
         restarts_at_waits: As in `wsaios.testing.run_app`.
         undos: The steps of the kind ``undo``, which are in neither `steps` nor `begun`.
+        is_turn: The task is a turn of a chat.
     """
 
     steps: list[StepRecord]
@@ -157,6 +158,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
     holds_key: bool = True
     restarts_at_waits: bool = False
     undos: list[StepRecord] = []
+    is_turn: bool = False
 
 
 class StepWait(msgspec.Struct, frozen=True, array_like=True):
@@ -245,6 +247,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         undos: How many undos it has opened.
         undoes: For the task of an undo, the id of the cancelled task.
         checked_fence: The fence of the last call that was stopped, and has shown no clean-up.
+        chat: The name of the chat that it is a turn of.
     """
 
     recorded: bool = False
@@ -282,6 +285,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     undos: int = 0
     undoes: int = 0
     checked_fence: int | None = None
+    chat: str = ""
 
     def needs_closing(self, state: int) -> bool:
         """Return whether a function that ends in this state may leave children, waits or undos behind."""

@@ -44,6 +44,7 @@ class Status(msgspec.Struct, frozen=True):
         cleans_up: If it is an undo of `Context.on_cancel`, the id of the cancelled task.
         unfinished_clean_up: For a cancelled durable function, why its steps may not have been undone.
         needs_attention: Whether it has failed or was lost, and no batch, run, parent, goal or schedule reports that.
+        chat: The name of the chat that it is a turn of.
     """
 
     id: str
@@ -76,6 +77,7 @@ class Status(msgspec.Struct, frozen=True):
     cleans_up: str | None = None
     unfinished_clean_up: UnfinishedCleanUp | None = None
     needs_attention: bool = False
+    chat: str | None = None
 
 
 class Why(msgspec.Struct, frozen=True):

@@ -13,6 +13,7 @@ from wsaios.engines.invoke.durable.exceptions import keep_texts
 from wsaios.engines.invoke.durable.journal import Journal
 from wsaios.engines.invoke.signatures.annotations import return_type
 from wsaios.engines.invoke.verdicts import GiveUp
+from wsaios.kernel.chats.turns import ToolCall
 from wsaios.kernel.codec.records import fields_of
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CHANGED_CONTEXT, RETURNED_OBJECT
@@ -21,6 +22,7 @@ from wsaios.sdk.agents.approvals import Decision, wait_for_decision
 from wsaios.sdk.agents.block import Block, current_block, is_outside_scheduler
 from wsaios.sdk.agents.edited_calls import UnfitEdit, check_editable, with_edits
 from wsaios.sdk.agents.matching import CATCH_UP_S, note
+from wsaios.sdk.agents.remembered import RememberedCall
 from wsaios.sdk.agents.running_steps import enter_step
 from wsaios.sdk.agents.snapshots import snapshot
 from wsaios.sdk.agents.tool_arguments import ToolArguments, paths_in, read_arguments
@@ -38,12 +40,18 @@ def step(function: Callable[P, T], /) -> Callable[P, T]: ...
 
 @overload
 def step(
-    *, approval: bool = False, timeout_s: float | None = None, editable: Sequence[str] = ()
+    *, approval: bool = False, timeout_s: float | None = None, editable: Sequence[str] = (), remember: bool = True
 ) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 
 
 def step(
-    function: Any = None, /, *, approval: bool = False, timeout_s: float | None = None, editable: Sequence[str] = ()
+    function: Any = None,
+    /,
+    *,
+    approval: bool = False,
+    timeout_s: float | None = None,
+    editable: Sequence[str] = (),
+    remember: bool = True,
 ) -> Any:
     """Decorate a tool so that each call is a step, and is not repeated when the handler starts again.
 
@@ -63,11 +71,12 @@ def step(
         timeout_s: A call is denied if no event comes in this time.
         editable: The parameters that the approver may change. With ``{"approved": true, "arguments": {"amount": 40}}``
             the tool runs with that amount. An approval with any other argument or key is refused.
+        remember: Whether a chat keeps the calls for its later turns, and lets them finish when it is stopped.
     """
-    _check_options(timeout_s, editable, approval=approval)
+    _check_options(timeout_s, editable, approval=approval, remember=remember)
     if function is None:
-        return partial(step, approval=approval, timeout_s=timeout_s, editable=editable)
-    tool = _Tool(function, timeout_s, editable, approval=approval)
+        return partial(step, approval=approval, timeout_s=timeout_s, editable=editable, remember=remember)
+    tool = _Tool(function, timeout_s, editable, approval=approval, remember=remember)
 
     @wraps(function)
     async def call_async(*args: Any, **kwargs: Any) -> Any:
@@ -91,9 +100,10 @@ def step(
     return call_async if inspect.iscoroutinefunction(function) else call_blocking
 
 
-def _check_options(timeout_s: float | None, editable: Sequence[str], *, approval: bool) -> None:
-    if not isinstance(approval, bool):
-        raise InvalidInput("approval", f"must be True or False, not {approval!r:.80}")
+def _check_options(timeout_s: float | None, editable: Sequence[str], *, approval: bool, remember: bool) -> None:
+    for name, value in {"approval": approval, "remember": remember}.items():
+        if not isinstance(value, bool):
+            raise InvalidInput(name, f"must be True or False, not {value!r:.80}")
     if timeout_s is not None:
         seconds("timeout_s", timeout_s)
         if not approval:
@@ -144,7 +154,13 @@ class _Tool:
     """A function that is marked with `step`."""
 
     def __init__(
-        self, function: Callable[..., Any], timeout_s: float | None, editable: Sequence[str], *, approval: bool
+        self,
+        function: Callable[..., Any],
+        timeout_s: float | None,
+        editable: Sequence[str],
+        *,
+        approval: bool,
+        remember: bool,
     ) -> None:
         if not inspect.isroutine(function):
             reason = f"it is a {type(function).__name__}; put @step directly above the function, below other decorators"
@@ -157,6 +173,7 @@ class _Tool:
         self._function = function
         self._signature = inspect.signature(function)
         self._approval = approval
+        self._remember = remember
         self._timeout_s = timeout_s
         self._editable = tuple(editable)
 
@@ -180,6 +197,12 @@ class _Tool:
                     body = with_edits(body, edits)
                 except UnfitEdit as error:
                     denial = f"The tool call was not run, because the approver has edited it and {error}"
+            if (remembered := self._remembered(block, name, identity, arguments)) is not None:
+                if denial is not None:
+                    await remembered.note("denied", denial)
+                remembered.edit(edits)
+                is_async = inspect.iscoroutinefunction(self._function)
+                body = partial(remembered.run_async if is_async else remembered.run_blocking, body)
             if denial is not None:
                 return self._as_result(denial)
             try:
@@ -226,7 +249,21 @@ class _Tool:
         shown = arguments.shown(identity.asked, is_renamed=identity.is_renamed)
         editable = {parameter: arguments.data[parameter] for parameter in self._editable if parameter in arguments.data}
         call = ShownCall(self.name, shown, editable)
+        remembered = self._remembered(block, name, identity, arguments)
+        if remembered is not None and block.journal.stored_name(APPROVE + name) not in block.journal.earlier:
+            await remembered.note("asked")
         return await block.until_stopped(wait_for_decision(block.context, APPROVE + name, call, self._timeout_s))
+
+    def _remembered(
+        self, block: Block, name: str, identity: Identity, arguments: ToolArguments
+    ) -> RememberedCall | None:
+        """Return what records a call in its chat; None outside a chat, and for a call that has ended already."""
+        journal = block.journal
+        if not (journal.is_turn and self._remember) or journal.stored_name(name) in journal.earlier.ended:
+            return None
+        shown = arguments.shown(identity.asked, is_renamed=identity.is_renamed)
+        call = ToolCall(journal.stored_name(name), self.name, shown, "begun", needs_approval=self._approval)
+        return RememberedCall(block.context, call, self._function)
 
     def _as_result(self, denial: str) -> object:
         """Return a denial, as a pair for a tool that returns its content and an artifact, as LangChain's can."""

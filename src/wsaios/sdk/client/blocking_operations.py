@@ -1,14 +1,17 @@
 """The blocking forms of the shared `Operations`."""
 
-from collections.abc import Iterator
-from typing import TypeVar
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar, Unpack
 
+from wsaios.kernel.option_types import ChatOptions
 from wsaios.kernel.tasks.live_text import TextPiece
+from wsaios.sdk.chats import ChatOperations
 from wsaios.sdk.client.blocking import Blocking, blocking
+from wsaios.sdk.client.blocking_chat import BlockingChat
 from wsaios.sdk.identifiers import Handle
 from wsaios.sdk.operations import Operations
 
-O_co = TypeVar("O_co", bound=Operations, covariant=True)
+O_co = TypeVar("O_co", bound=ChatOperations, covariant=True)
 
 
 class BlockingOperations(Blocking[O_co]):
@@ -63,6 +66,11 @@ class BlockingOperations(Blocking[O_co]):
     goal_cycles = blocking(Operations.goal_cycles)
     emit = blocking(Operations.emit)
     flush = blocking(Operations.flush)
+    chats = blocking(ChatOperations.chats)
+
+    def chat(self, handler: str | Callable[..., Any], name: str, /, **options: Unpack[ChatOptions]) -> BlockingChat:
+        """Return the tenant's chat with this name; see `Scheduler.chat`."""
+        return BlockingChat(self._inner.chat(handler, name, **options), self._runner)
 
     def stream(self, task_id: str | Handle) -> Iterator[TextPiece]:
         """Yield a task's live text from its beginning, until the task ends; see `Scheduler.stream`."""

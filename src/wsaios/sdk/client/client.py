@@ -41,6 +41,7 @@ from wsaios.scheduler import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
 from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
+from wsaios.sdk.chats import ChatOperations
 from wsaios.sdk.client.blocking import (
     BlockingBatch,
     BlockingRelations,
@@ -62,7 +63,6 @@ from wsaios.sdk.client.typed_calls import AsyncCalls, BlockingCalls
 from wsaios.sdk.function_calls import HANDLER_DEFAULTS, CheckedArguments
 from wsaios.sdk.handles import Batch, Run, Task, ranges_of, task_number
 from wsaios.sdk.identifiers import Handle, Rows
-from wsaios.sdk.operations import Operations
 from wsaios.sdk.triggers import Triggers
 from wsaios.sdk.workflow_loader import Definition, name_in, plan_from
 from wsaios.system import processes
@@ -86,7 +86,7 @@ _UNOWNED: Final = (
 )
 
 
-class AsyncClient(Operations, AsyncCalls):
+class AsyncClient(ChatOperations, AsyncCalls):
     """Submits, awaits, inspects and controls the work in a ledger from another process.
 
     Use it as ``async with AsyncClient("sqlite:///work.db") as client:``, or close it with `aclose`. Any number of

@@ -1,6 +1,7 @@
 """Remove the inputs of work from the answers that a viewer gets.
 
 The results of work that a task has started are inputs too: the task reads them, as an agent reads a customer's file.
+So is the reply of a chat's turn, which the next turn reads.
 """
 
 from collections.abc import AsyncIterable, AsyncIterator
@@ -123,10 +124,10 @@ class Inputless:
 
     async def _check_result(self, work: str) -> None:
         if await self._was_started_by_task(work):
-            raise Forbidden(f"a task has started {work}, so reading its result needs the role submitter")
+            raise Forbidden(f"a task or a chat has started {work}, so reading its result needs the role submitter")
 
     async def _was_started_by_task(self, work: str) -> bool:
-        """Return whether a task has started this work, or the batch or run that it is a part of."""
+        """Return whether a task or a chat has started this work, or the batch or run that it is a part of."""
         if work not in self._is_below_task:
             self._is_below_task[work] = await self._has_task_above(work)
         return self._is_below_task[work]
@@ -136,6 +137,8 @@ class Inputless:
         # What has been pruned meanwhile cannot be told from a subtask.
         with suppress(UnknownTask, UnknownBatch, UnknownRun):
             view = await self._caller.status(kind, decode(work, kind))
+            if kind == "task" and view.chat is not None:
+                return True
             above = view.parent or (view.batch if kind == "task" else None)
             if above is None or kind_of(above) == "goal":
                 return False

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from wsaios.kernel.chats.turns import NewMessage
 from wsaios.server.access.rules import RULES
 
 GOAL = {"strategies": [{"actions": ["hold"]}]}
@@ -14,6 +15,8 @@ VALUES = {
     "most": 10,
     "event": "go",
     "verb": "pause",
+    "chat": "support",
+    "message": NewMessage("support", "Hello"),
 }
 """The values of required fields. Any other field gets an empty value of its type."""
 VALUES_OF_REQUEST = {
@@ -21,6 +24,7 @@ VALUES_OF_REQUEST = {
     "EmitEvent": {"name": "go"},
     "LockAct": {"verb": "acquire", "name": "lock", "holder": "me", "lease_s": 1},
     "RouteOn": {"shares": {1: 100}},
+    "SendMessage": {"handler": "answer"},
 }
 EMPTY_VALUES = {
     "StrType": str,

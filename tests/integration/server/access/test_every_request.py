@@ -26,17 +26,17 @@ LOWEST_ROLES = {
         FollowEnd FollowNext FollowOpen GetUsage GoalCycles HistoryOf LimitBy ListAttention ListBatches ListGoals
         ListPublished ListRuns ListTasks ListTriggers ListWaits OrderBy OverviewOf PreviewRetry PublishedOf
         ReadTexts ResultOf RunEnd RunResult RunStatus RunStepItems RunSteps
-        StatusOf TaskSteps WhyOf ListUnfinishedCleanUps GetQuota
+        StatusOf TaskSteps WhyOf ListUnfinishedCleanUps GetQuota ListChats
     """,
     "submitter": """
         ActOn AnsweredRequests ArgumentsOf BatchAbort BatchDefinitionOf BatchFind BatchLookUp BatchOpen
         BatchResume BatchRows BatchSeal EditedFilesOf EmitEvent GoalFeedback HandlerOf LockAct PutBlob RunStart
         SearchTasks SignalOn SignalTask StoreRunTexts StoreTexts StoredTextsOf SubmitOne TaskLogs WrittenFilesOf
-        RunDefinition SearchRuns TaskTranscript
+        RunDefinition SearchRuns TaskTranscript ChatTurns ReadChatFile SendMessage StopChat
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap
-        TriggerAct UpdateGoal BatchAskAgain
+        TriggerAct UpdateGoal BatchAskAgain DeleteChat
     """,
     "admin": """
         CallComponent DrainWorker ListAlerts ListConfigVersions ListWorkers RolloutOf StartRollout StateHistory
@@ -45,7 +45,7 @@ LOWEST_ROLES = {
     "never": """
         ApplyConfig AskForLedger AwaitStep BatchRelease FollowBatch FollowRun GetRecords InterruptWork
         IsRunFollowed JoinRun LoadSteps ParkCall PutRecords ResumeCall SaveStep ScanRecords StopAwaiting
-        SuspendCall TakeWarnings
+        SuspendCall TakeWarnings NoteToolCall TurnHistory
     """,
 }
 """Written out, so that a mistake in `RULES` doesn't change what the tests expect."""
@@ -64,6 +64,7 @@ OTHER_ID_FIELDS = {
     "ListWaits": [("task", "waiting_task")],
     "ListTriggers": [("name", "trigger")],
     "PublishedOf": [("name", "workflow")],
+    "ReadChatFile": [("task", "turn")],
     "RouteOn": [("name", "workflow")],
     "RunDefinition": [("version", "version")],
     "RunStart": [("name", "workflow"), ("options", "tenant_option")],
@@ -118,6 +119,7 @@ async def _create_work(user):
     waiting_task = await user.submit("wait_for_event")
     await eventually(lambda: user.ask(build("ListWaits")))
     goal = await user.ask(requests.AddGoal(name, None, None, None, GOAL))
+    turn = await user.ask(build("SendMessage"))
     return {
         "tenant": tenant,
         "tenant_option": {"tenant": tenant},
@@ -125,6 +127,7 @@ async def _create_work(user):
         "run_listing": build("ListRuns", tenant=tenant),
         "task": decode(task),
         "waiting_task": decode(waiting_task),
+        "turn": turn,
         "task_scope": Scope("task", decode(task)),
         "task_range": [(decode(task), 1)],
         "dependency_option": {"depends_on": [task]},
@@ -191,6 +194,7 @@ async def test_a_global_admin_is_denied_the_servers_own_requests(service):
 @pytest.mark.parametrize("name, field, key", [(name, *pair) for name in OFFERED for pair in _id_fields(name)])
 async def test_another_tenants_id_is_denied(service, name, field, key):
     service.scheduler.add_handler("wait_for_event", _wait_for_event)
+    service.scheduler.add_handler("answer", lambda chat: chat)
     owner = service.user("a", "admin")
     stranger = service.user("b", "admin")
     owners_work = await _create_work(owner)
@@ -213,6 +217,7 @@ async def test_another_tenants_id_is_denied(service, name, field, key):
 
 @pytest.mark.parametrize("name", [name for name in OFFERED if ("tenant", "tenant") in _id_fields(name)])
 async def test_a_request_that_names_no_tenant_is_limited_to_the_callers(service, name):
+    service.scheduler.add_handler("answer", lambda chat: chat)
     user = service.user("a", "admin")
     forward = user.guard.forward
     tenants = []

@@ -8,6 +8,7 @@ import pytest
 from tests.unit.server.access.guards import Guarded, batch_open, definition, request_name
 from wsaios.config.sections.access import Quota
 from wsaios.kernel.batches.stored_text import StoredText
+from wsaios.kernel.chats.turns import NewMessage
 from wsaios.kernel.errors import Forbidden, NotRunning, QuotaExceeded
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.states import State
@@ -39,6 +40,7 @@ def clock(monkeypatch):
         START,
         requests.RunStart(definition(prompt=DATA.decode()), b"{}", {}, ""),
         requests.PublishOn(definition(prompt=DATA.decode()), "", ""),
+        requests.SendMessage("", "echo", NewMessage("support", DATA.decode()), {}),
         requests.PutBlob("", "blob", 0, DATA),
         requests.SignalTask(1, "go", DATA.decode()),
         requests.StoreTexts(1, [StoredText("key", DATA)]),

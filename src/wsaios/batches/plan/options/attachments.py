@@ -20,9 +20,9 @@ from urllib.parse import unquote, urlsplit
 
 from wsaios.definitions.template import decoded
 from wsaios.kernel.codec.json_errors import json_type_name
+from wsaios.kernel.codec.media import PDF, media_type
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.storage.blobs import RAISE_LIMIT, Blob, reference
-from wsaios.tables.documents.media import PDF, media_type
 from wsaios.tables.formats.mapping import missing_column
 from wsaios.tables.formats.rows import Findings, Row
 

@@ -26,7 +26,7 @@ def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
             tenant = shards[task.shard].tenant
             is_call = task.body.durable is not None and task.body.durable.parent
             holder = f"{task.id}{blobs.OF_CALL}" if is_call else str(task.id)
-            _record_use(commit, holder, [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
+            record_use(commit, holder, [tenant_key(tenant, name) for name in blobs.names_in(payload.data)])
     if large_results := [result for result in commit.results if len(result.data) > MAX_PAYLOAD_BYTES]:
         outcomes = {outcome.id: outcome for outcome in commit.ended}
         for result in large_results:
@@ -34,13 +34,13 @@ def record_blob_uses(commit: Commit, shards: Mapping[int, Shard]) -> None:
             # The core itself reads the results of workflow steps from the ledger, so those stay where they are.
             if outcome.body.step is None and shards[outcome.shard].handler.startswith(MODEL):
                 key = tenant_key(shards[outcome.shard].tenant, blobs.Blob.of(result.data).name)
-                _record_use(commit, f"{result.id}/result", [key])
+                record_use(commit, f"{result.id}/result", [key])
                 commit.records += blobs.writing(key, 0, result.data)
                 result.data = blobs.STORED_RESULT + key.encode()
 
 
-def _record_use(commit: Commit, holder: str, keys: list[str]) -> None:
-    """Record that a task or a result refers to the blobs with these keys, so that pruning keeps them."""
+def record_use(commit: Commit, holder: str, keys: list[str]) -> None:
+    """Record that a task, a result or a message refers to the blobs with these keys, so that pruning keeps them."""
     if keys:
         commit.records.append(RecordChange(blobs.USES, holder, "\n".join(keys).encode()))
         commit.records += [blobs.touching(key, commit.now_us) for key in keys]

@@ -123,6 +123,10 @@ class OrderQueues:
         else:
             self._write_entry(entry_key, None)
 
+    def keeps_turn(self, task_id: int) -> bool:
+        """Return whether a finished task still keeps the next one in its queue from starting."""
+        return task_id in self._kept_turns
+
     def keep_turns_above(self, task_id: int, lineage: Lineage) -> None:
         """Let the finished tasks in this lineage keep their turns until the steps of `task_id` are closed."""
         for keeper_id, kept in self._kept_turns.items():

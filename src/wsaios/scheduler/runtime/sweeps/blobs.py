@@ -36,9 +36,9 @@ class BlobSweep(Sweep):
 
     def _read_uses(self, page: list[Record]) -> None:
         """Note the blobs that tasks use and those that they have released, and delete the latter's records."""
-        # The key of a record of use starts with a task's id, and its value lists blobs.
+        # The key of a record of use starts with a task's id, and its value lists blobs. Those of chats have 0.
         task_of = {record.key: int(record.key.partition("/")[0]) for record in page}
-        pruned = self._pruned_tasks(set(task_of.values()))
+        pruned = self._pruned_tasks(set(task_of.values()) - {0})
         calls = tuple(task for key, task in task_of.items() if key.endswith(blobs.OF_CALL))
         ended_calls = self._ask(ById(calls)).outcomes if calls else []
         released = {f"{call.id}{blobs.OF_CALL}" for call in ended_calls if call.state == State.SUCCEEDED}

@@ -38,6 +38,10 @@ class BlobReader:
         """Return the content of a blob, or None unless it is stored and complete."""
         return await self.chunks(chunk_keys(key, blobs.size_of(key)))
 
+    async def is_complete(self, key: str) -> bool:
+        """Return whether a blob is stored up to its last chunk."""
+        return await self.chunks([chunk_key(key, blobs.size_of(key) - 1)]) is not None
+
     async def with_content(self, tenant: str, data: bytes, *, attachments: bool = True) -> bytes:
         """Return JSON with the tenant's blobs in place of the references to them. See `blobs.names_in`."""
         names = blobs.names_in(data, attachments=attachments)
@@ -115,4 +119,4 @@ class BlobService(BlobReader):
         The update comes first, so that pruning cannot delete the blob after the check.
         """
         await self._write([blobs.touching(key, self._clock.now_us(), uploaded=True)])
-        return await self.chunks([chunk_key(key, blobs.size_of(key) - 1)]) is not None
+        return await self.is_complete(key)

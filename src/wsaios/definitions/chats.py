@@ -1,0 +1,72 @@
+"""Validate the name of a chat, a message and the options of its turn."""
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+from wsaios.definitions.calls import check_name
+from wsaios.kernel.chats.records import order_key_of
+from wsaios.kernel.chats.turns import MAX_FILES, MAX_FILES_BYTES, MAX_TEXT_BYTES, MEDIA_TYPES, NewMessage
+from wsaios.kernel.codec.media import media_type
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.storage import blobs
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, MODEL, NAME_LENGTH
+
+_NAME_CHARS: Final = NAME_LENGTH - len(order_key_of(""))
+_NAMES_BYTES: Final = 900
+"""Leaves room for the rest of a record's key."""
+_REFUSED_OPTIONS: Final = {
+    "order_key": "a chat orders its turns itself",
+    "then": "the handler's own result is the reply",
+    "depends_on": "a turn waits only for the one before it",
+}
+
+
+def check_chat(tenant: str, chat: str) -> str:
+    """Validate the names that identify a chat, and return its tenant. Raises `InvalidInput`."""
+    tenant = check_name("tenant", tenant or DEFAULT_TENANT)
+    if len(check_name("chat", chat)) > _NAME_CHARS or len(f"{tenant}{chat}".encode()) > _NAMES_BYTES:
+        reason = f"its name may have {_NAME_CHARS} characters, and {_NAMES_BYTES} bytes together with its tenant's"
+        raise InvalidInput("chat", reason)
+    return tenant
+
+
+def check_turn(handler: str, options: Mapping[str, Any]) -> None:
+    """Raise `InvalidInput` unless a turn can have this handler and these options."""
+    if check_name("handler", handler).startswith(MODEL):
+        raise InvalidInput("handler", "a chat needs a handler that reads context.history(), and not a model")
+    for name, reason in _REFUSED_OPTIONS.items():
+        if options.get(name) is not None:
+            raise InvalidInput(name, f"not an option of a chat, because {reason}")
+
+
+def check_message(message: NewMessage) -> None:
+    """Raise `InvalidInput` unless a message is within the limits."""
+    if not (message.text.strip() or message.files):
+        raise InvalidInput("text", "a message needs a text or a file")
+    if (size_bytes := len(message.text.encode())) > MAX_TEXT_BYTES:
+        raise InvalidInput("text", f"it has {size_bytes:,} bytes, and the limit is {MAX_TEXT_BYTES:,}")
+    check_file_sizes([file.size_bytes for file in message.files])
+    for file in message.files:
+        check_name("the name of a file", file.name)
+        if file.media_type not in MEDIA_TYPES or not re.fullmatch(blobs.NAME, file.blob_name):
+            raise _unsupported(file.name)
+
+
+def media_type_of(name: str, content: bytes) -> str:
+    """Return the media type of a file from its content. Raises `InvalidInput` unless it is an image or a PDF."""
+    if (kind := media_type(content)) is None:
+        raise _unsupported(name)
+    return kind
+
+
+def _unsupported(name: str) -> InvalidInput:
+    return InvalidInput("files", f"{name!r:.80} is not a JPEG, PNG, GIF, WebP or PDF file")
+
+
+def check_file_sizes(sizes_bytes: list[int]) -> None:
+    """Raise `InvalidInput` if one message can't have files of these sizes."""
+    if len(sizes_bytes) > MAX_FILES:
+        raise InvalidInput("files", f"a message may have {MAX_FILES} files, not {len(sizes_bytes):,}")
+    if (size_bytes := sum(sizes_bytes)) > MAX_FILES_BYTES:
+        raise InvalidInput("files", f"they have {size_bytes:,} bytes, and a message's limit is {MAX_FILES_BYTES:,}")

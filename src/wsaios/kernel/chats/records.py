@@ -1,0 +1,117 @@
+"""The records of chats: one for each message, call and ending, written in the commit that makes it true."""
+
+from collections.abc import Sequence
+from datetime import datetime
+from hashlib import blake2b
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, ToolCall
+from wsaios.kernel.functions.durable import prefix_of
+from wsaios.kernel.ids import encode
+from wsaios.kernel.storage.chunks import STORED, tenant_key
+from wsaios.kernel.storage.record import Record, RecordChange
+from wsaios.kernel.tasks.order_keys import queue_name
+
+CHATS: Final = "chats"
+"""The collection of the turns. A key is a `turn_prefix`, and then `MESSAGE`, `END`, `PARTIAL` or a `call_part`."""
+INDEX: Final = "chats.index"
+"""The collection with a `ChatInfo` for each chat, under its `chat_prefix`."""
+MESSAGE: Final = "0"
+_CALL: Final = "1"
+END: Final = "2"
+PARTIAL: Final = "3"
+HELD_BY_CHAT: Final = "0/"
+"""Precedes a `turn_prefix` in the key of a record in `blobs.USES`. No task has the id 0, so pruning keeps it."""
+_SEPARATOR: Final = "\x1f"
+
+
+class Message(msgspec.Struct, frozen=True):
+    """The value of a `MESSAGE` record."""
+
+    text: str
+    files: list[ChatFile]
+    sent_at: datetime
+
+
+class Ending(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The value of an `END` record: the final state of the turn's task, and its result or its failure."""
+
+    state: str
+    reply: Any = None
+    error: str = ""
+
+
+def chat_prefix(tenant: str, chat: str) -> str:
+    """Return how the keys of a chat begin. Names are printable, so none contains the separator."""
+    return tenant_key(tenant, chat + _SEPARATOR)
+
+
+def turn_prefix(tenant: str, chat: str, task: int) -> str:
+    """Return how the keys of a turn begin. The leader assigns these ids, so they sort as the messages arrived."""
+    return chat_prefix(tenant, chat) + prefix_of(task)
+
+
+def call_part(step: str, succeeded_in: int = 0) -> str:
+    """Return how the key of a call ends.
+
+    A call that has succeeded moves to a key with the fence of its attempt. If a replay runs the tool again, the chat
+    therefore shows both effects.
+    """
+    return f"{_CALL}{blake2b(step.encode(), digest_size=12).hexdigest()}.{succeeded_in}"
+
+
+def order_key_of(chat: str) -> str:
+    """Return the order key of a chat's turns."""
+    return f"chat:{chat}"
+
+
+def queue_of(tenant: str, chat: str) -> str:
+    """Return the name of the queue of a chat's turns."""
+    return queue_name(tenant, order_key_of(chat))
+
+
+def task_of(key: str) -> int:
+    """Return the id of the turn that a record belongs to."""
+    return int(key.rpartition(_SEPARATOR)[2].partition("/")[0])
+
+
+def part_of(key: str) -> str:
+    """Return what follows the `turn_prefix` in a key."""
+    return key.rpartition("/")[2]
+
+
+def cursor_after(chat: ChatInfo) -> str:
+    """Return the cursor of the chats that follow this one in a list."""
+    return chat_prefix(chat.tenant, chat.name).encode().hex()
+
+
+def writing(key: str, value: object) -> list[RecordChange]:
+    """Return the changes that store a part of a turn, and count it towards the tenant's stored bytes."""
+    data = msgspec.json.encode(value)
+    return [RecordChange(CHATS, key, data), RecordChange(STORED, key, b"%d" % len(data))]
+
+
+def deleting(key: str) -> list[RecordChange]:
+    """Return the changes that delete what `writing` has stored."""
+    return [RecordChange(CHATS, key, None), RecordChange(STORED, key, None)]
+
+
+def turn_in(records: Sequence[Record]) -> ChatTurn:
+    """Return the turn that consists of these records. They are ordered by key, so the first is its message."""
+    message = msgspec.json.decode(records[0].value, type=Message)
+    turn = ChatTurn(encode(task_of(records[0].key)), message.text, message.files, message.sent_at)
+    for record in records[1:]:
+        part = part_of(record.key)
+        if part == END:
+            ending = msgspec.json.decode(record.value, type=Ending)
+            turn.state = ending.state
+            turn.reply = ending.reply
+            turn.error = ending.error
+        elif part != PARTIAL:
+            turn.calls.append(msgspec.json.decode(record.value, type=ToolCall))
+        elif turn.state == "cancelled":
+            turn.partial_reply = msgspec.json.decode(record.value, type=str)
+    turn.calls.sort(key=lambda call: call.at or message.sent_at)
+    return turn

@@ -1,0 +1,136 @@
+"""The turns of a chat, and the limits on their size."""
+
+from datetime import datetime
+from typing import Any, Final, Literal
+
+import msgspec
+
+from wsaios.kernel.costs.usage import Usage
+from wsaios.kernel.storage import blobs
+
+MAX_TEXT_BYTES: Final = 1 << 20
+MAX_FILES: Final = 20
+MAX_FILES_BYTES: Final = 20 << 20
+"""The limit on the files of a message, and on those of a history. As base64, they still fit into a model's request."""
+MAX_HISTORY_BYTES: Final = 4 << 20
+"""The limit on the stored messages, calls and replies of a history."""
+MEDIA_TYPES: Final = ("image/jpeg", "image/png", "image/gif", "image/webp", "application/pdf")
+OPEN: Final = "open"
+CallState = Literal["asked", "denied", "begun", "succeeded", "failed"]
+WhenBusy = Literal["queue", "interrupt"]
+
+
+class ChatFile(msgspec.Struct, frozen=True):
+    """An image or a PDF of a message. `Chat.read_file` returns its content.
+
+    Attributes:
+        name: The name that it was sent with.
+        media_type: Its type, such as ``image/png``.
+        size_bytes: The size of its content.
+        sha256: The hash of its content, in hexadecimal.
+    """
+
+    name: str
+    media_type: str
+    size_bytes: int
+    sha256: str
+
+    @property
+    def blob_name(self) -> str:
+        """The name under which the tenant's ledger has its content."""
+        return f"{self.sha256}:{self.size_bytes}"
+
+    @property
+    def reference(self) -> str:
+        """The string that stands for its data URL in a request to a model."""
+        return blobs.reference(self.blob_name, self.media_type)
+
+
+class NewMessage(msgspec.Struct, frozen=True):
+    """A message on its way to the ledger. With `interrupts`, it stops the earlier turns."""
+
+    chat: str
+    text: str
+    files: list[ChatFile] = []
+    interrupts: bool = False
+
+
+class ToolCall(msgspec.Struct, frozen=True):
+    """A call of a marked tool in a chat.
+
+    Attributes:
+        step: The name of its step in the turn's task.
+        tool: The tool's name.
+        arguments: Its arguments, as an approval would show them.
+        state: ``asked`` for an approval, ``denied``, ``begun``, ``succeeded`` or ``failed``. A call that is still
+            ``begun`` when its turn has ended may or may not have had its effect.
+        result: What it returned, or else what the model reads about its denial or its failure.
+        needs_approval: Whether it asks a person first. If it has begun, it was approved.
+        asked_arguments: If the approver has edited the `arguments`, those that the model had asked for.
+        at: When it got its `state`.
+    """
+
+    step: str
+    tool: str
+    arguments: dict[str, Any]
+    state: CallState
+    result: Any = None
+    needs_approval: bool = False
+    asked_arguments: dict[str, Any] | None = None
+    at: datetime | None = None
+
+
+class ChatTurn(msgspec.Struct):
+    """A message of a chat, and what became of it.
+
+    Attributes:
+        task: The id of the task that answers it.
+        text, files: The message.
+        sent_at: When the message was stored.
+        calls: The calls of marked tools.
+        state: ``open``, or the final state of the task.
+        reply: What the handler returned.
+        partial_reply: The live text that it had when `Chat.stop` or a later message stopped it. No model reads this.
+        error: Why the task failed.
+        usage: The tokens and cost of the task and of all that it started; None if it had none, or has been pruned.
+    """
+
+    task: str
+    text: str
+    files: list[ChatFile]
+    sent_at: datetime
+    calls: list[ToolCall] = []
+    state: str = OPEN
+    reply: Any = None
+    partial_reply: str = ""
+    error: str = ""
+    usage: Usage | None = None
+
+
+class TurnPage(msgspec.Struct, frozen=True):
+    """Consecutive turns, oldest first. Pass `next` as `cursor` to get the earlier ones, unless it is null."""
+
+    items: list[ChatTurn]
+    next: str | None
+
+
+class ChatInfo(msgspec.Struct, frozen=True):
+    """A chat in a list.
+
+    Attributes:
+        tenant, name: These identify the chat.
+        handler: The handler of its latest turn.
+        last_task: The id of that turn's task.
+        last_sent_at: When that turn's message was stored.
+    """
+
+    tenant: str
+    name: str
+    handler: str
+    last_task: str
+    last_sent_at: datetime
+
+
+def decode_turns(data: bytes) -> TurnPage:
+    """Decode a page of turns. They travel as JSON, so that results and arguments arrive as they were stored."""
+    return msgspec.json.decode(data, type=TurnPage)

@@ -1,0 +1,58 @@
+"""The operations on chats that take several requests, for the Python API, the command line and the service alike."""
+
+import asyncio
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from typing import Any, Final
+
+from wsaios.definitions.chats import check_file_sizes, media_type_of
+from wsaios.kernel.chats.records import cursor_after
+from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, decode_turns
+from wsaios.kernel.ids import decode
+from wsaios.kernel.storage.blobs import Blob
+from wsaios.kernel.storage.chunks import CHUNK_BYTES
+from wsaios.scheduler import requests
+from wsaios.scheduler.api.blob_upload import upload_blob
+
+Ask = Callable[[requests.Request[Any]], Awaitable[Any]]
+_PAGE: Final = 200
+
+
+async def upload_files(ask: Ask, tenant: str, contents: Sequence[tuple[str, bytes]]) -> list[ChatFile]:
+    """Check the files of a message, given as names and contents, and store those that the tenant doesn't have."""
+    check_file_sizes([len(content) for _, content in contents])
+    media_types = [media_type_of(name, content) for name, content in contents]
+    files = []
+    for (name, content), media_type in zip(contents, media_types, strict=True):
+        blob = await asyncio.to_thread(Blob.of, content)
+        await upload_blob(ask, tenant, blob)
+        files.append(ChatFile(name, media_type, len(content), blob.name.partition(":")[0]))
+    return files
+
+
+async def read_file(ask: Ask, tenant: str, chat: str, task: int, position: int, size_bytes: int) -> bytes:
+    """Return the content of the file at this position in a turn's message."""
+    offsets = range(0, size_bytes, CHUNK_BYTES)
+    return b"".join([await ask(requests.ReadChatFile(tenant, chat, task, position, offset)) for offset in offsets])
+
+
+async def last_turns(ask: Ask, tenant: str, chat: str, last: int = requests.MAX_NUMBER) -> list[ChatTurn]:
+    """Return the last turns of a chat, oldest first."""
+    pages: list[Sequence[ChatTurn]] = []
+    before = 0
+    while last:
+        page = decode_turns(await ask(requests.ChatTurns(tenant, chat, before, min(last, _PAGE))))
+        pages.append(page.items)
+        last -= len(page.items)
+        if page.next is None:
+            break
+        before = decode(page.next)
+    return [turn for turns in reversed(pages) for turn in turns]
+
+
+async def all_chats(ask: Ask, tenant: str) -> AsyncGenerator[ChatInfo, None]:
+    """Yield the chats of a tenant, or of all tenants, ordered by tenant and name."""
+    cursor = ""
+    while page := await ask(requests.ListChats(tenant, cursor, _PAGE)):
+        for chat in page:
+            yield chat
+        cursor = cursor_after(page[-1])

@@ -1,0 +1,103 @@
+"""The core's side of chats: it records each fact in the commit that makes it true, and stops turns."""
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+
+from wsaios.kernel.chats import records
+from wsaios.kernel.functions.durable import step_key
+from wsaios.kernel.ports import durable_events as ev
+from wsaios.kernel.ports.events import Closed
+from wsaios.kernel.ports.ledger import QueryResult
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.states import State
+from wsaios.kernel.tasks.order_keys import QUEUES
+from wsaios.scheduler.core.durable.store import Store
+from wsaios.scheduler.core.state.chat_messages import INTERRUPTS
+from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.tasks.control import TaskControl
+
+INTERRUPTED: Final = "a later message has interrupted it"
+
+
+class Chats:
+    """Writes the calls and endings of turns, and cancels turns."""
+
+    def __init__(self, table: TaskTable, store: Store, control: TaskControl) -> None:
+        self._table = table
+        self._store = store
+        self._control = control
+        self._stopping: set[tuple[str, int]] = set()
+
+    def recover(self, facts: Iterable[tuple[str, str, Any]]) -> None:
+        """Finish the interruptions that the previous leader had accepted."""
+        for component, queue, below in facts:
+            if component == INTERRUPTS:
+                self._table.interrupted_below[queue] = below
+        self.settle()
+
+    def settle(self) -> None:
+        """Begin to cancel the turns that the messages of this commit interrupt."""
+        for queue, below in self._table.interrupted_below.items():
+            if (queue, below) not in self._stopping:
+                self._stopping.add((queue, below))
+                self.stop(ev.StopTurns(None, queue, below, INTERRUPTED))
+
+    def turn_ended(self, closed: Closed, chat: str) -> None:
+        """Store how a turn has ended."""
+        outcome = closed.outcome
+        assert closed.shard is not None
+        error = "" if outcome.failure is None else str(outcome.failure)
+        ending = records.Ending(State(outcome.state).word, msgspec.Raw(closed.result or b"null"), error)
+        key = records.turn_prefix(closed.shard.tenant, chat, outcome.id) + records.END
+        self._table.commit.records += records.writing(key, ending)
+
+    def note_call(self, event: ev.NoteCall) -> None:
+        """Store the state of a tool call. Reply None if the tool must not begin, or if its result comes too late."""
+        table = self._table
+        if not self._takes_call(event):
+            table.reply(event.token)
+            return
+        call = msgspec.structs.replace(event.call, at=moment(table.now_us))
+        prefix = records.turn_prefix(event.tenant, event.chat, event.task)
+        key = prefix + records.call_part(call.step)
+        if call.state == "succeeded":
+            table.commit.records += records.deleting(key)
+            key = prefix + records.call_part(call.step, event.fence)
+        table.commit.records += records.writing(key, call)
+        if (step := event.step) is not None:
+            # Neither a restart nor a replay may run a tool again whose result the chat has.
+            step.started_us = table.now_us - event.ran_us
+            step.ended_us = table.now_us
+            self._store.put_step(event.task, step_key(event.task, 0, step.name), step)
+        table.reply(event.token, value=True)
+
+    def _takes_call(self, event: ev.NoteCall) -> bool:
+        is_running = self._store.running_task(event.task, event.fence) is not None
+        if event.call.state in {"succeeded", "failed"}:
+            # Once the next turn may have read the history, it must not change.
+            return is_running or self._table.order_queues.keeps_turn(event.task)
+        queue = records.queue_of(event.tenant, event.chat)
+        return is_running and event.task >= self._table.interrupted_below.get(queue, 0)
+
+    def stop(self, event: ev.StopTurns) -> None:
+        """Cancel the unfinished turns of a queue below an id, in one commit, and reply with their number."""
+        self._table.ask(self._store.prefix_query(QUEUES, f"{event.queue}/"), partial(self._queue_loaded, event))
+
+    def _queue_loaded(self, event: ev.StopTurns, queue: QueryResult) -> None:
+        ids = [task_id for record in queue.records if 0 < (task_id := int(record.value)) < event.below]
+        self._table.ask(self._store.tasks_query(ids), partial(self._turns_loaded, event, ids))
+
+    def _turns_loaded(self, event: ev.StopTurns, ids: list[int], loaded: QueryResult) -> None:
+        tasks = [self._store.unfinished_task(loaded, task_id) for task_id in ids]
+        # The undos of a stopped turn are in the queue too.
+        turns = [task for task in tasks if task is not None and task.body.durable and task.body.durable.chat]
+        for task in turns:
+            self._control.cancel(task, event.reason)
+        self._stopping.discard((event.queue, event.below))
+        if self._table.interrupted_below.get(event.queue) == event.below:
+            del self._table.interrupted_below[event.queue]
+            self._table.commit.facts.append((INTERRUPTS, event.queue, None))
+        self._table.reply(event.token, len(turns))

@@ -1,0 +1,37 @@
+"""Store the message of a chat in the commit that accepts its turn."""
+
+from typing import Final
+
+import msgspec
+
+from wsaios.kernel.chats import records
+from wsaios.kernel.chats.turns import ChatInfo, NewMessage
+from wsaios.kernel.functions.durable import Durable
+from wsaios.kernel.ids import encode
+from wsaios.kernel.reports.views import moment
+from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.task import NewTask, Task
+from wsaios.scheduler.core.state.blob_uses import record_use
+from wsaios.scheduler.core.state.task_table import TaskTable
+
+INTERRUPTS: Final = "chats.interrupts"
+"""The fact component that stores `TaskTable.interrupted_below`."""
+
+
+def store_message(table: TaskTable, task: Task, new: NewTask, message: NewMessage) -> None:
+    """Make a new task a turn of its chat. If the message interrupts, `Chats` then cancels the earlier turns."""
+    commit = table.commit
+    task.body.durable = Durable(chat=message.chat)
+    now = moment(table.now_us)
+    prefix = records.turn_prefix(new.tenant, message.chat, task.id)
+    commit.records += records.writing(prefix + records.MESSAGE, records.Message(message.text, message.files, now))
+    info = msgspec.json.encode(ChatInfo(new.tenant, message.chat, new.handler, encode(task.id), now))
+    commit.records.append(RecordChange(records.INDEX, records.chat_prefix(new.tenant, message.chat), info))
+    blob_keys = [tenant_key(new.tenant, file.blob_name) for file in message.files]
+    record_use(commit, records.HELD_BY_CHAT + prefix, blob_keys)
+    if message.interrupts:
+        queue = records.queue_of(new.tenant, message.chat)
+        commit.facts.append((INTERRUPTS, queue, task.id))
+        table.interrupted_below[queue] = task.id
+        table.active.functions = True

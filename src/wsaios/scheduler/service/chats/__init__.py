@@ -1,0 +1,1 @@
+"""Chats: sending messages, stopping turns, and reading and deleting what is stored."""

@@ -1,0 +1,133 @@
+"""List chats, and read their turns and files."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from typing import Final
+
+import msgspec
+
+from wsaios.definitions.calls import check_filter, check_integer
+from wsaios.definitions.chats import check_chat
+from wsaios.kernel.chats import records
+from wsaios.kernel.chats.turns import MAX_HISTORY_BYTES, OPEN, ChatInfo, ChatTurn, TurnPage
+from wsaios.kernel.errors import InvalidInput, LedgerBroken, UnknownTask
+from wsaios.kernel.functions.durable import end_of
+from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ports.ledger import TaskView
+from wsaios.kernel.storage.chunks import chunk_key, tenant_key
+from wsaios.kernel.storage.record import Record
+from wsaios.scheduler import requests
+from wsaios.scheduler.service.inspection.inspect import Inspector
+from wsaios.scheduler.service.storage.records import RecordService
+
+_PAGE_RECORDS: Final = 100
+
+
+def chat_of(view: TaskView) -> str:
+    """Return the chat that a task is a turn of. Raises `InvalidInput` for any other task."""
+    durable = view.row.body.durable
+    if durable is None or not durable.chat:
+        raise InvalidInput("history", f"{encode(view.row.id)} is not a turn of a chat; start it with chat.send()")
+    return durable.chat
+
+
+class ChatReader:
+    """Answers the requests that read chats."""
+
+    def __init__(self, record_service: RecordService, inspector: Inspector) -> None:
+        self._records = record_service
+        self._inspector = inspector
+
+    async def chats(self, request: requests.ListChats) -> list[ChatInfo]:
+        """Return a page of chats, ordered by tenant and name."""
+        tenant = check_filter("tenant", request.tenant)
+        limit = check_integer("limit", request.limit, 1, requests.MAX_LIST)
+        try:
+            after = bytes.fromhex(request.cursor).decode()
+        except ValueError:
+            raise InvalidInput("cursor", "must be the `next` of the previous page") from None
+        page = await self._records.scan(records.INDEX, tenant and tenant_key(tenant), after, limit, descending=False)
+        return [msgspec.json.decode(record.value, type=ChatInfo) for record in page]
+
+    async def turns(self, request: requests.ChatTurns) -> bytes:
+        """Return a `TurnPage` as JSON."""
+        tenant = check_chat(request.tenant, request.chat)
+        limit = check_integer("limit", request.limit, 1, requests.MAX_LIST)
+        before = request.before and records.turn_prefix(tenant, request.chat, request.before)
+        turns, has_more = await self._last_turns(records.chat_prefix(tenant, request.chat), before or "", limit)
+        await asyncio.gather(*map(self._add_status, turns))
+        return msgspec.json.encode(TurnPage(turns, turns[0].task if has_more else None))
+
+    async def _add_status(self, turn: ChatTurn) -> None:
+        with suppress(UnknownTask):
+            status = await self._inspector.status(decode(turn.task))
+            turn.usage = status.usage
+            if status.ended_at is None:
+                # A turn that is being replayed still has its earlier ending.
+                turn.state = OPEN
+                turn.error = ""
+
+    async def history(self, request: requests.TurnHistory) -> bytes:
+        """Return a turn and those before it as a `TurnPage` in JSON. They have ended, so each start gets the same."""
+        view = await self._inspector.view(request.task)
+        chat = chat_of(view)
+        last = requests.MAX_NUMBER if request.last is None else request.last
+        prefix = records.chat_prefix(view.shard.tenant, chat)
+        own_end = end_of(records.turn_prefix(view.shard.tenant, chat, request.task))
+        # Positions in the queue and the ids of turns come from one sequence, and a replay takes a new position.
+        assert view.row.body.turn is not None
+        later = await self._records.scan(records.CHATS, prefix, own_end, 1, descending=False)
+        if later and records.task_of(later[0].key) < int(view.row.body.turn.position):
+            raise InvalidInput("replay", "the chat has gone on since this turn; send its message again instead")
+        turns, has_more = await self._last_turns(prefix, own_end, last)
+        if not turns or turns[-1].task != encode(request.task):
+            raise InvalidInput("history", "the chat of this turn has been deleted")
+        if has_more and len(turns) < last:
+            reason = f"it has over {MAX_HISTORY_BYTES:,} bytes without its files; pass last={len(turns)} or less"
+            raise InvalidInput("history", reason)
+        return msgspec.json.encode(TurnPage(turns, None))
+
+    async def file_part(self, request: requests.ReadChatFile) -> bytes:
+        """Return the chunk of a message's file that begins at an offset."""
+        tenant = check_chat(request.tenant, request.chat)
+        key = records.turn_prefix(tenant, request.chat, request.task) + records.MESSAGE
+        if not (message := await self._records.get(records.CHATS, [key])):
+            raise UnknownTask(encode(request.task))
+        files = records.turn_in(message).files
+        if request.position >= len(files) or request.offset >= files[request.position].size_bytes:
+            raise InvalidInput("file", f"the message has {len(files)} files, and none with this position and offset")
+        blob_key = tenant_key(tenant, files[request.position].blob_name)
+        if (chunk := await self._inspector.blobs.chunks([chunk_key(blob_key, request.offset)])) is None:
+            raise LedgerBroken("ledger", "the file of a message is missing; restore the ledger from a backup")
+        return chunk
+
+    async def _last_turns(self, prefix: str, before: str, limit: int) -> tuple[list[ChatTurn], bool]:
+        """Return the last turns before a key, oldest first, and whether there are earlier ones.
+
+        They fit into `MAX_HISTORY_BYTES`, unless there is only one.
+        """
+        turns: list[ChatTurn] = []
+        size_bytes = 0
+        async with aclosing(self._records_by_turn(prefix, before)) as newest_first:
+            async for parts in newest_first:
+                size_bytes += sum(len(record.value) for record in parts)
+                if len(turns) == limit or (turns and size_bytes > MAX_HISTORY_BYTES):
+                    return turns[::-1], True
+                turns.append(records.turn_in(parts))
+        return turns[::-1], False
+
+    async def _records_by_turn(self, prefix: str, before: str) -> AsyncGenerator[list[Record], None]:
+        """Yield the records of each turn in the order of their keys, beginning with the last turn."""
+        parts: list[Record] = []
+        while page := await self._records.scan(records.CHATS, prefix, before, _PAGE_RECORDS, descending=True):
+            before = page[-1].key
+            for record in page:
+                parts.append(record)
+                if records.part_of(record.key) == records.MESSAGE:
+                    # Anything else is the ending of a task that was replayed after the deletion of its message.
+                    own = record.key.removesuffix(records.MESSAGE)
+                    yield [part for part in reversed(parts) if part.key.startswith(own)]
+                    parts = []
+            if len(page) < _PAGE_RECORDS:
+                return

@@ -1,0 +1,110 @@
+"""Send a message, stop a chat's turns, and record their tool calls."""
+
+from functools import partial
+from hashlib import blake2b
+from typing import Any
+
+import msgspec
+
+from wsaios.definitions.calls import check_name
+from wsaios.definitions.chats import check_chat, check_message, check_turn
+from wsaios.kernel.chats import records
+from wsaios.kernel.chats.turns import ToolCall
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.ports import durable_events as ev
+from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.tasks.order_keys import QUEUES
+from wsaios.scheduler import requests
+from wsaios.scheduler.core.durable.chats import INTERRUPTED
+from wsaios.scheduler.runtime.loop import Loop
+from wsaios.scheduler.service.calls.live_texts import LiveTextService
+from wsaios.scheduler.service.chats.reading import chat_of
+from wsaios.scheduler.service.inspection.inspect import Inspector
+from wsaios.scheduler.service.posting import post
+from wsaios.scheduler.service.storage.records import RecordService
+from wsaios.scheduler.service.submit import SubmitService
+from wsaios.scheduler.service.workflows.runs import ClientToken
+
+
+class ChatWriter:
+    """Answers the requests that change a chat, apart from its deletion."""
+
+    def __init__(
+        self,
+        loop: Loop,
+        submissions: SubmitService,
+        record_service: RecordService,
+        inspector: Inspector,
+        live_texts: LiveTextService,
+    ) -> None:
+        self._post = partial(post, loop)
+        self._submissions = submissions
+        self._records = record_service
+        self._inspector = inspector
+        self._live_texts = live_texts
+
+    async def send(self, request: requests.SendMessage) -> int:
+        """Store a message and accept its turn, in one commit. Return once the turns that it interrupts have ended."""
+        message = request.message
+        tenant = check_chat(request.tenant, message.chat)
+        check_turn(request.handler, request.options)
+        check_message(message)
+        for file in message.files:
+            if not await self._inspector.blobs.is_complete(tenant_key(tenant, file.blob_name)):
+                raise InvalidInput("files", f"{file.name!r} is not stored; send the message again")
+        options: dict[str, Any] = {**request.options, "tenant": tenant, "order_key": records.order_key_of(message.chat)}
+        if (key := options.get("idempotency_key")) is not None:
+            # Turns bypass PostgreSQL's intake, so their keys must be ones that no other submission can claim there.
+            scoped = f"{message.chat}\0{check_name('idempotency_key', key)}"
+            options["idempotency_key"] = f"chat:{blake2b(scoped.encode(), digest_size=16).hexdigest()}"
+        if message.interrupts:
+            await self._keep_live_text(tenant, message.chat)
+        sent = ClientToken(request.token, request.again)
+        task = await self._submissions.submit_turn(request.handler, message, options, sent)
+        if message.interrupts:
+            await self.cancel_turns(tenant, message.chat, task, INTERRUPTED)
+        return task
+
+    async def stop(self, request: requests.StopChat) -> int:
+        """Cancel the unfinished turns, and return their number."""
+        tenant = check_chat(request.tenant, request.chat)
+        await self._keep_live_text(tenant, request.chat)
+        return await self.cancel_turns(tenant, request.chat, requests.MAX_NUMBER, "its chat was stopped")
+
+    async def cancel_turns(self, tenant: str, chat: str, below: int, reason: str) -> int:
+        """Cancel the unfinished turns whose ids are lower than `below`, and return their number."""
+        count: int = await self._post(lambda token: ev.StopTurns(token, records.queue_of(tenant, chat), below, reason))
+        return count
+
+    async def _keep_live_text(self, tenant: str, chat: str) -> None:
+        """Store what the running turn has shown so far. It only appears if that turn is then cancelled."""
+        for entry in await self._records.scan(QUEUES, f"{records.queue_of(tenant, chat)}/", "", 1, descending=False):
+            task = int(entry.value)
+            if text := self._live_texts.text_of(task):
+                key = records.turn_prefix(tenant, chat, task) + records.PARTIAL
+                await self._records.write(records.writing(key, text))
+
+    async def note_call(self, request: requests.NoteToolCall) -> bool | None:
+        """Record the state of a tool call. Return None if it must not begin, or if its result comes too late."""
+        view = await self._inspector.view(request.task)
+        call = msgspec.json.decode(request.call, type=ToolCall)
+        prefix = records.turn_prefix(view.shard.tenant, chat_of(view), request.task)
+        if call.state == "denied" and await self._is_denied(prefix + records.call_part(call.step)):
+            # Every start of the turn reports it, and it must keep its place among the calls.
+            return True
+        event = partial(
+            ev.NoteCall,
+            task=request.task,
+            fence=request.fence,
+            tenant=view.shard.tenant,
+            chat=chat_of(view),
+            call=call,
+            step=request.step,
+            ran_us=request.ran_us,
+        )
+        is_taken: bool | None = await self._post(event, 1, len(request.call))
+        return is_taken
+
+    async def _is_denied(self, key: str) -> bool:
+        stored = await self._records.get(records.CHATS, [key])
+        return any(msgspec.json.decode(record.value, type=ToolCall).state == "denied" for record in stored)

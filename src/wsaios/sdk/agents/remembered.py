@@ -1,0 +1,124 @@
+"""Record the calls of marked tools in a chat, and let a tool finish when its turn is stopped."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import attempts_of, journal_of
+from wsaios.engines.invoke.durable.chains import current_chain
+from wsaios.kernel.chats.turns import CallState, ToolCall
+from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.functions.durable import StepRecord
+from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
+from wsaios.scheduler.requests import NoteToolCall, StatusOf
+
+GRACE_S = 30.0
+"""How long a coroutine tool may go on after its turn was stopped."""
+_CANCEL_S: Final = 0.5
+"""How long the engine gets to cancel the whole call."""
+_WRITER: Final = JsonWriter(MAX_PAYLOAD_BYTES)
+_NOT_KEPT: Final = "The call succeeded, but its result could not be kept."
+
+
+class RememberedCall:
+    """One call of a tool in a turn. Run its body inside the call's step, whose function is `function`."""
+
+    def __init__(self, context: Context, call: ToolCall, function: Callable[..., Any]) -> None:
+        self._journal = journal_of(context)
+        self._attempt = attempts_of(context)[0]
+        self._call = call
+        self._function = function
+        self._began_s = 0.0
+
+    def edit(self, edits: dict[str, Any]) -> None:
+        """Take the arguments that an approver has changed, if any."""
+        asked = self._call.arguments
+        if asked | edits != asked:
+            self._call = replace(self._call, arguments=asked | edits, asked_arguments=asked)
+
+    async def note(self, state: CallState, result: object = None) -> None:
+        """Record that the call asks or is denied. Raises `CancelledError` if the turn has been stopped."""
+        await self._journal.ask(self._request(state, result))
+
+    def run_blocking(self, body: Callable[[], Any]) -> Any:
+        """Run a regular tool in its thread, and record its outcome."""
+        ask = self._journal.connection.block_until_answered
+        if not ask(self._beginning()):
+            time.sleep(self._time_to_cancel_s())
+            raise asyncio.CancelledError
+        try:
+            result = body()
+        except Exception as error:
+            ask(self._failure(error))
+            raise
+        ask(self._success(result))
+        return result
+
+    async def run_async(self, body: Callable[[], Awaitable[Any]]) -> Any:
+        """Await a tool, and record its outcome. If the turn is stopped, the tool gets `GRACE_S` to finish."""
+        tool = asyncio.create_task(self._run(body))
+        try:
+            return await asyncio.shield(tool)
+        except asyncio.CancelledError:
+            ending = asyncio.create_task(self._end_cancelled(tool))
+            # The step is cancelled once more when the handler ends.
+            while not ending.done():
+                with suppress(asyncio.CancelledError):
+                    await asyncio.shield(ending)
+            raise
+
+    async def _run(self, body: Callable[[], Awaitable[Any]]) -> Any:
+        # Number this asyncio task now. Otherwise its first step after a stop would pass for a clean-up.
+        current_chain()
+        ask = self._journal.connection.until_answered
+        if not await ask(self._beginning()):
+            await asyncio.sleep(self._time_to_cancel_s())
+            raise asyncio.CancelledError
+        try:
+            result = await body()
+        except Exception as error:
+            await ask(self._failure(error))
+            raise
+        await ask(self._success(result))
+        return result
+
+    async def _end_cancelled(self, tool: "asyncio.Task[Any]") -> None:
+        try:
+            if self._journal.cancelled:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(GRACE_S):
+                        # After a timeout, a pause or a shutdown, the turn starts again, and runs the tool again.
+                        status = await self._journal.connection.until_answered(StatusOf(self._attempt.task))
+                        if status is not None and status.state == "cancelled":
+                            await asyncio.wait([tool])
+        finally:
+            tool.cancel()
+            await asyncio.gather(tool, return_exceptions=True)
+
+    def _time_to_cancel_s(self) -> float:
+        return 0.0 if self._journal.cancelled else _CANCEL_S
+
+    def _beginning(self) -> NoteToolCall:
+        """Return the request to begin. The order of its commit and that of a stop decides whether the tool runs."""
+        self._began_s = time.monotonic()
+        return self._request("begun", None)
+
+    def _failure(self, error: Exception) -> NoteToolCall:
+        # The message may hold something that the program never meant a model to read.
+        return self._request("failed", f"Failed with {type(error).__name__}. It may have had a part of its effect.")
+
+    def _success(self, result: object) -> NoteToolCall:
+        return self._request("succeeded", result, self._journal.finished_step(self._call.step, self._function, result))
+
+    def _request(self, state: CallState, result: object, step: StepRecord | None = None) -> NoteToolCall:
+        data = _WRITER.write(result, "its result")
+        kept = msgspec.Raw(data) if isinstance(data, bytes) else _NOT_KEPT
+        call = replace(self._call, state=state, result=kept)
+        ran_us = 0 if step is None else round((time.monotonic() - self._began_s) * 1e6)
+        return NoteToolCall(self._attempt.task, self._attempt.fence, msgspec.json.encode(call), step, ran_us)

@@ -1,0 +1,163 @@
+"""The handle of a stored chat, and the methods that return chats."""
+
+import asyncio
+import os
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import aclosing
+from pathlib import Path
+from typing import Any, Unpack, cast, get_args
+
+from wsaios.definitions.calls import check_integer, check_name
+from wsaios.definitions.chats import check_chat, check_file_sizes, check_turn
+from wsaios.engines.invoke.unawaited import watched
+from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, NewMessage, WhenBusy
+from wsaios.kernel.codec.text import storable
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.option_types import ChatOptions
+from wsaios.scheduler import requests
+from wsaios.scheduler.api.chats import Ask, all_chats, last_turns, read_file, upload_files
+from wsaios.sdk.function_calls import FunctionCalls
+from wsaios.sdk.handles import Task
+from wsaios.sdk.identifiers import number_of
+from wsaios.sdk.operations import Operations
+from wsaios.transport.encoding import plain
+
+File = str | os.PathLike[str] | tuple[str, bytes]
+"""A path, or a name and the content."""
+
+
+class Chat:
+    """A conversation that the ledger keeps until it is deleted. Each message starts a task, which is its *turn*.
+
+    Attributes:
+        name: Its name among the chats of its tenant.
+    """
+
+    _watched_as = "chat"
+
+    def __init__(self, operations: Operations, ask: Ask, handler: str, name: str, options: Mapping[str, Any]) -> None:
+        self._options = dict(options)
+        tenant = self._options.pop("tenant", None)
+        self._tenant = "" if tenant is None else check_name("tenant", tenant)
+        check_chat(self._tenant, name)
+        check_turn(handler, options)
+        if "idempotency_key" in options:
+            raise InvalidInput("idempotency_key", "each message needs its own, so pass it to send()")
+        self.name = check_name("chat", name)
+        self._operations = operations
+        self._ask = ask
+        self._handler = handler
+
+    @watched
+    async def send(
+        self,
+        text: str,
+        *,
+        files: Iterable[File] = (),
+        when_busy: WhenBusy = "queue",
+        idempotency_key: str | None = None,
+    ) -> Task:
+        """Store a message, and return the task of its turn. That task's result is the reply.
+
+        Args:
+            text: Up to 1 MiB. It may be empty if there are files.
+            files: Up to 20 images and PDFs with 20 MiB in all, each as a path or as ``(name, content)``.
+            when_busy: With ``"queue"``, the turn waits for the earlier ones. With ``"interrupt"``, it stops them.
+            idempotency_key: Sending the same message to this chat again with the same key returns the same turn.
+
+        Raises:
+            InvalidInput, IdempotencyConflict: the chat is unchanged. The other errors of `submit` apply too.
+        """
+        if when_busy not in get_args(WhenBusy):
+            raise InvalidInput("when_busy", f"must be 'queue' or 'interrupt', not {when_busy!r:.80}")
+        given: object = text
+        if not isinstance(given, str):
+            raise InvalidInput("text", f"must be a string, not {type(given).__name__}")
+        message = NewMessage(self.name, storable(str(text)), await self._upload(files), when_busy == "interrupt")
+        options = self._options if idempotency_key is None else {**self._options, "idempotency_key": idempotency_key}
+        request = requests.SendMessage(self._tenant, self._handler, message, plain(options))
+        return Task(self._operations, await self._ask(request))
+
+    @watched
+    async def stop(self) -> int:
+        """Cancel the unfinished turns, and return their number. A marked tool that is running still finishes."""
+        count: int = await self._ask(requests.StopChat(self._tenant, self.name))
+        return count
+
+    async def turns(self, *, last: int | None = None) -> list[ChatTurn]:
+        """Return each message with its tool calls and its reply, oldest first; with `last`, only so many."""
+        count = requests.MAX_NUMBER if last is None else check_integer("last", last, 1, requests.MAX_NUMBER)
+        return await last_turns(self._ask, self._tenant, self.name, count)
+
+    async def read_file(self, turn: ChatTurn, file: ChatFile) -> bytes:
+        """Return the content of one of a turn's `files`."""
+        if file not in turn.files:
+            raise InvalidInput("file", "must be one of the turn's files")
+        position = turn.files.index(file)
+        return await read_file(self._ask, self._tenant, self.name, number_of(turn.task), position, file.size_bytes)
+
+    @watched
+    async def delete(self) -> int:
+        """Stop the chat, delete its turns and files, and return the number of turns."""
+        count: int = await self._ask(requests.DeleteChat(self._tenant, self.name))
+        return count
+
+    async def _upload(self, files: Iterable[File]) -> list[ChatFile]:
+        given: object = files
+        if isinstance(given, str | bytes | os.PathLike) or not isinstance(given, Iterable):
+            raise InvalidInput("files", "must be a list of paths and (name, content) pairs")
+        listed = list(files)
+        contents = await asyncio.to_thread(_read_files, listed) if listed else []
+        return await upload_files(self._ask, self._tenant, contents)
+
+    def __repr__(self) -> str:
+        return f"Chat({self.name!r})"
+
+
+def _read_files(files: list[File]) -> list[tuple[str, bytes]]:
+    """Return the name and the content of each file. Nothing is read if they are too large."""
+    try:
+        check_file_sizes(list(map(_size_of, files)))
+        return [file if isinstance(file, tuple) else (Path(file).name, Path(file).read_bytes()) for file in files]
+    except OSError as error:
+        raise InvalidInput("files", f"cannot read {error.filename}: {error.strerror}") from error
+
+
+def _size_of(file: object) -> int:
+    match file:
+        case tuple((str(), bytes(content))):
+            return len(content)
+        case str() | os.PathLike():
+            return Path(file).stat().st_size
+    raise InvalidInput("files", f"each must be a path or a (name, content) pair, not {type(file).__name__}")
+
+
+class ChatOperations(Operations):
+    """Adds chats to the `Operations` of a class that also has `FunctionCalls`."""
+
+    def chat(self, handler: str | Callable[..., Any], name: str, /, **options: Unpack[ChatOptions]) -> Chat:
+        """Return the tenant's chat with this name. It is stored with its first message.
+
+        `handler` is the function that answers each message, or its name. It gets the chat's name as the argument
+        ``chat``, and reads the messages with `Context.history`. The options are those of `submit`, and apply to each
+        turn, except for `order_key`, `then`, `depends_on` and `idempotency_key`.
+        """
+        if isinstance(handler, str):
+            return Chat(self, self._ask_for_chat, handler, name, options)
+        registered = cast("FunctionCalls[Any]", self)._handler_of(handler)  # noqa: SLF001  # of the same object
+        return Chat(self, self._ask_for_chat, registered.name, name, {**(registered.defaults or {}), **options})
+
+    async def chats(self, *, tenant: str | None = None, limit: int | None = None) -> list[ChatInfo]:
+        """Return the chats of a tenant, or of all tenants, ordered by tenant and name; with `limit`, the first ones."""
+        count = requests.MAX_NUMBER if limit is None else check_integer("limit", limit, 1, requests.MAX_NUMBER)
+        listed = []
+        async with aclosing(all_chats(self._send, tenant or "")) as chats:
+            async for chat in chats:
+                listed.append(chat)
+                if len(listed) == count:
+                    break
+        return listed
+
+    async def _ask_for_chat(self, request: Any, /) -> Any:
+        """Answer a request of a `Chat`. Its field `tenant` is empty if the chat names none."""
+        return await self._send(request)

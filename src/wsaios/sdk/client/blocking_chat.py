@@ -1,0 +1,36 @@
+"""The blocking form of a `Chat`."""
+
+from collections.abc import Iterable
+
+from wsaios.kernel.chats.turns import WhenBusy
+from wsaios.sdk.chats import Chat, File
+from wsaios.sdk.client.blocking import Blocking, BlockingTask, blocking
+
+
+class BlockingChat(Blocking[Chat]):
+    """A `Chat` whose methods block instead of being awaited."""
+
+    @property
+    def name(self) -> str:
+        """Its name among the chats of its tenant."""
+        return self._inner.name
+
+    def send(
+        self,
+        text: str,
+        *,
+        files: Iterable[File] = (),
+        when_busy: WhenBusy = "queue",
+        idempotency_key: str | None = None,
+    ) -> BlockingTask:
+        """Store a message, and return the task of its turn; see `Chat.send`."""
+        sending = self._inner.send(text, files=files, when_busy=when_busy, idempotency_key=idempotency_key)
+        return BlockingTask(self._wait(sending), self._runner)
+
+    stop = blocking(Chat.stop)
+    turns = blocking(Chat.turns)
+    read_file = blocking(Chat.read_file)
+    delete = blocking(Chat.delete)
+
+    def __repr__(self) -> str:
+        return repr(self._inner)

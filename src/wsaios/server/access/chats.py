@@ -1,0 +1,38 @@
+"""The rules for requests about chats."""
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from wsaios.kernel.ports.trace_context import continued
+from wsaios.scheduler import requests
+from wsaios.server.access.caller import Caller
+from wsaios.server.access.options import call_options
+
+
+def _scoped(caller: Caller, request: Any) -> Any:
+    """Return a request with the tenant that it names, or else with the caller's, as for a new task."""
+    return replace(request, tenant=caller.tenant_filter(request.tenant) or caller.identity.tenant)
+
+
+async def of_chat(caller: Caller, request: Any) -> Any:
+    """Forward a request about one of the tenant's chats."""
+    return await caller.forward(_scoped(caller, request))
+
+
+async def send(caller: Caller, request: requests.SendMessage) -> int:
+    """Send a message for the caller's tenant, within its quota."""
+    tenant = _scoped(caller, request).tenant
+    options = call_options(caller, request.handler, {**continued(request.options), "tenant": tenant})
+    checked = replace(request, tenant=tenant, options=options, token=caller.token(request.token))
+    task_id = await caller.quotas.charge(tenant, 1, len(request.message.text.encode()), caller.forward, checked)
+    caller.remember("task", task_id)
+    return task_id
+
+
+async def delete(caller: Caller, request: requests.DeleteChat) -> Any:
+    """Delete one of the tenant's chats."""
+    scoped = _scoped(caller, request)
+    deleted = await caller.forward(scoped)
+    caller.quotas.freed_bytes(scoped.tenant)
+    return deleted
