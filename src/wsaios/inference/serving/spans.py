@@ -64,7 +64,7 @@ def _usage(outputs: list[ModelOutput]) -> Attributes:
         attributes["gen_ai.usage.output_tokens"] = sum(safe_count(output.output_tokens) for output in outputs)
     parts = {
         "gen_ai.usage.cache_read.input_tokens": sum(safe_count(output.cached_input_tokens) for output in outputs),
-        "gen_ai.usage.cache_creation.input_tokens": sum(safe_count(output.cache_write_tokens) for output in outputs),
+        "gen_ai.usage.cache_write.input_tokens": sum(safe_count(output.cache_write_tokens) for output in outputs),
         "gen_ai.usage.reasoning.output_tokens": sum(safe_count(output.reasoning_tokens) for output in outputs),
     }
     attributes.update((name, count) for name, count in parts.items() if count)
