@@ -40,6 +40,7 @@ class _Usage(msgspec.Struct):
     speed: str | None = None
     cost: Any = None
     iterations: Any = None
+    type: str | None = None
     model: str | None = None
 
 
@@ -272,9 +273,16 @@ def _with_iterations(usage: _Usage) -> _Usage:
 
 
 def _counts_by_model(usage: _Usage) -> list[dict[str, Any]]:
-    """Return the counts of the iterations that name their model, each of which is billed at that model's price."""
-    named = [iteration for iteration in usage.iterations or () if iteration.model]
-    return [{"model": iteration.model, **_usage(iteration).get("usage", {})} for iteration in named]
+    """Return the counts of the iterations that name another model than the asked one, such as an advisor or a fallback.
+
+    The asked model has the first turn, unless the API has routed the request straight to a fallback.
+    """
+    iterations: list[_Usage] = usage.iterations or []
+    first = next((iteration.model for iteration in iterations if iteration.type == "message"), None)
+    fallbacks = {iteration.model for iteration in iterations if iteration.type == "fallback_message"}
+    asked = None if first in fallbacks else first
+    others = [iteration for iteration in iterations if iteration.model and iteration.model != asked]
+    return [{"model": iteration.model, **_usage(iteration).get("usage", {})} for iteration in others]
 
 
 def _input_usage(usage: _Usage | None) -> dict[str, Any]:

@@ -107,6 +107,8 @@ def _error_in(document: dict[str, Any]) -> dict[str, Any] | None:
             pass
         case {"error": error} if error:
             return document
+        case {"x_groq": {"error": error}} if error:
+            return {"error": error}
         case {"object": "error"}:
             return document
         case {"choices": [{"error": dict(error)} as choice]} if error and "delta" not in choice:

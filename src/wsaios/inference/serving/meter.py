@@ -150,13 +150,17 @@ class Meter:
         # A stated cost already covers all models.
         if not answer.by_model or answer.stated_cost_usd is not None:
             return [self._charge_of(answer)]
-        own_model = answer.origin and answer.origin.version
-        others = [(model, part) for model, part in answer.by_model if model != own_model]
+        others = answer.by_model
         own_counts = {
             name: safe_count(getattr(answer, name)) - sum(safe_count(getattr(part, name)) for _, part in others)
             for name in _COUNTS
         }
-        return [self._charge_of(replace(answer, **own_counts)), *starmap(self._charge_of_other, others)]
+        own = replace(answer, **own_counts)
+        if answer.origin is not None and answer.origin.version in dict(others):
+            # The answer names a fallback, whose published price is not that of the asked model's tokens.
+            own = replace(own, origin=None)
+        own_charges = [self._charge_of(own)] if own.input_tokens or own.output_tokens else []
+        return [*own_charges, *starmap(self._charge_of_other, others)]
 
     def _charge_of_other(self, model: str, part: ModelOutput) -> Charge:
         charge = self._charge_of(part)

@@ -81,7 +81,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
             reasoning that such an answer continues, or an empty text.
         margin: For a label that was learned from examples, its probability minus that of the next likeliest.
         label_warning: ``cut`` or ``unreadable`` if a built-in model has labelled a text without reading all of it.
-        by_model: The parts of the token counts for which the provider names a model, such as Claude's advisor.
+        by_model: The parts of the token counts that other models have used, such as Claude's advisor or fallback.
     """
 
     value: Any

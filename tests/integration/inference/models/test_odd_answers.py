@@ -8,7 +8,7 @@ from tests.acceptance.model_service import USAGE, Reply, chat, events
 from tests.integration.inference.models.backend import ask, loaded, question
 from wsaios import Scheduler
 from wsaios.inference.formats.requests import CHAT, request_input
-from wsaios.inference.openai.errors import ConnectionDropped
+from wsaios.inference.openai.errors import ApiError, ConnectionDropped
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelOutput
 
 COUNTS = {"choices": [], "usage": USAGE}
@@ -85,6 +85,29 @@ async def test_counts_in_groqs_own_field_are_used(service):
     assert outcome.input_tokens == 5003
 
 
+async def test_a_stream_that_groq_has_stopped_early_is_no_answer(service):
+    last = {"choices": [{"delta": {}}], "x_groq": {"usage": USAGE, "error": "over_capacity"}}
+    outcome, _ = await relayed(service, [text("Pay 1"), last])
+    assert isinstance(outcome, ApiError)
+    assert "over_capacity" in str(outcome)
+
+
+async def usage_of(service, folder, monkeypatch, answering, usage, *, prices="", declared=None):
+    """Ask the model `small`, get this usage from the model `answering`, and return what is recorded."""
+    content = [{"type": "text", "text": "Use a queue."}]
+    message = {"model": answering, "content": content, "stop_reason": "end_turn", "usage": usage}
+    service.script = lambda _: Reply(200, message)
+    (folder / "wsaios.toml").write_text(prices)
+    monkeypatch.setenv("ANTHROPIC_API_KEY", service.environment["OPENAI_API_KEY"])
+    async with Scheduler(f"sqlite:///{folder}/work.db") as scheduler:
+        scheduler.add_model("claude", "anthropic", model="small", base_url=service.url, price={"input": 1, "output": 5})
+        if declared:
+            scheduler.add_model("other", "anthropic", model="large", base_url=service.url, price=declared)
+        task = await scheduler.submit("model/claude", {"prompt": "Plan the import."})
+        await task.result(30)
+        return (await task.status()).usage
+
+
 @pytest.mark.parametrize(
     "prices, declared, cost, unpriced",
     [
@@ -98,16 +121,22 @@ async def test_an_advisor_is_charged_at_its_own_price(service, tmp_path, monkeyp
     turn = {"type": "message", "model": "small-2027", "input_tokens": 1000, "output_tokens": 50}
     advice = {"type": "advisor_message", "model": "large", "input_tokens": 100_000, "output_tokens": 2000}
     usage = {"input_tokens": 2000, "output_tokens": 100, "iterations": [turn, advice, turn]}
-    content = [{"type": "text", "text": "Use a queue."}]
-    message = {"model": "small-2027", "content": content, "stop_reason": "end_turn", "usage": usage}
-    service.script = lambda _: Reply(200, message)
-    (tmp_path / "wsaios.toml").write_text(prices)
-    monkeypatch.setenv("ANTHROPIC_API_KEY", service.environment["OPENAI_API_KEY"])
-    async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
-        scheduler.add_model("claude", "anthropic", model="small", base_url=service.url, price={"input": 1, "output": 5})
-        if declared:
-            scheduler.add_model("advisor", "anthropic", model="large", base_url=service.url, price=declared)
-        task = await scheduler.submit("model/claude", {"prompt": "Plan the import."})
-        await task.result(30)
-        used = (await task.status()).usage
+    used = await usage_of(service, tmp_path, monkeypatch, "small-2027", usage, prices=prices, declared=declared)
     assert (used.cost, used.unpriced, used.tokens) == (pytest.approx(cost), unpriced, 104_100)
+
+
+@pytest.mark.parametrize(
+    "earlier_models, cost, calls",
+    [(["small-2027"], 1.101, 2), ([], 1.1, 1), (["small-2027", "large"], 1.111, 3), (["large"], 1.11, 2)],
+    ids=["declined", "sticky", "declined_with_tools", "sticky_with_tools"],
+)
+async def test_claudes_fallback_is_charged_at_its_own_price(
+    service, tmp_path, monkeypatch, earlier_models, cost, calls
+):
+    counts = {"input_tokens": 100_000, "output_tokens": 2000}
+    earlier = [
+        {"type": "message", "model": model, "input_tokens": 1000, "output_tokens": 0} for model in earlier_models
+    ]
+    usage = counts | {"iterations": [*earlier, {"type": "fallback_message", "model": "large", **counts}]}
+    used = await usage_of(service, tmp_path, monkeypatch, "large", usage, declared={"input": 10, "output": 50})
+    assert (used.cost, used.unpriced, used.calls) == (pytest.approx(cost), 0, calls)
