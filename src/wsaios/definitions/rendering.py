@@ -30,7 +30,10 @@ PARTIAL: Final = "$partial"
 RECOGNISED: Final = "$ocr"
 """The reserved column that marks a row with text from OCR."""
 SHOWN: Final = "$shown"
-"""The reserved column with the texts that later stages' prompts get in place of some columns, such as ``7.5%``."""
+"""The reserved column with the texts that later stages' prompts get in place of some columns, such as ``7.5%``.
+
+A workflow's run has the texts of all its rows in an input of this name.
+"""
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})

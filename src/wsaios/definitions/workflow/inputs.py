@@ -7,6 +7,7 @@ import msgspec
 
 from wsaios.definitions.callbacks import address
 from wsaios.definitions.calls import check_integer, check_lineage, check_max_cost, check_name
+from wsaios.definitions.rendering import SHOWN
 from wsaios.definitions.workflow.definition import Definition
 from wsaios.definitions.workflow.finding import Finding, Findings
 from wsaios.definitions.workflow.shape import validator
@@ -17,6 +18,8 @@ from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.kernel.workflows.run import NewRun
 
 Declarations = Mapping[str, Mapping[str, Any]]
+ShownTexts = dict[str, list[dict[str, str]]]
+"""The value of the reserved input `SHOWN`: for each row of an input, what prompts get in place of its numbers."""
 OPTIONS: Final = ("priority", "tenant", "idempotency_key", "callback", "traceparent", "max_cost")
 _MAX_COMPARISONS: Final = 200_000_000
 _MAX_EXPLAINED: Final = 5_000_000
@@ -50,8 +53,19 @@ def bind_input(definition: Definition, given: Mapping[str, object] | None) -> di
     """
     values = checked(dict(given or {}), "input")
     assert isinstance(values, dict)  # the argument was a dict
+    shown = values.pop(SHOWN, None)
     _complete(definition, values)
+    if shown is not None:
+        _check_shown(shown)
+        values[SHOWN] = shown
     return values
+
+
+def _check_shown(shown: JsonValue) -> None:
+    try:
+        msgspec.convert(shown, ShownTexts)
+    except msgspec.ValidationError:
+        raise InvalidInput("input", f"the name {SHOWN!r} is reserved") from None
 
 
 def check_given(definition: Definition, given: Mapping[str, object]) -> None:

@@ -3,14 +3,16 @@
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import Any, cast
+from typing import Any, Final, cast
 
+from wsaios.definitions.rendering import SHOWN
 from wsaios.definitions.workflow.address import UrlTemplate
 from wsaios.definitions.workflow.batches import PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, command_templates, handler_of
+from wsaios.definitions.workflow.inputs import ShownTexts
 from wsaios.definitions.workflow.null_texts import reporting_nulls
-from wsaios.definitions.workflow.row_columns import deciding_columns, input_of, is_blank_row
+from wsaios.definitions.workflow.row_columns import computed_columns, deciding_columns, input_of, is_blank_row
 from wsaios.definitions.workflow.shared_values import compile_for_elements
 from wsaios.definitions.workflow.template import Compile, Template, expressions_in, filled, prepared, written
 from wsaios.kernel.codec.json_value import JsonValue
@@ -19,6 +21,8 @@ from wsaios.kernel.expression import Expression, Expressions
 from wsaios.kernel.tasks.task import MODEL
 
 Context = Mapping[str, JsonValue]
+_PLACEHOLDER_TEXTS: Final = "placeholder texts"
+"""A key of the context that no expression can name. Its texts replace those columns of the element's row."""
 
 
 class PreparedStep:
@@ -75,6 +79,18 @@ class PreparedStep:
         self.error_reads = _error_reads(self.expressions)
         self._input = input_of(step)
         self._deciding_columns = [] if self._input is None else deciding_columns(step, language)
+        self._computed_columns = set() if self._input is None else computed_columns(step, language)
+
+    def with_number_formats(self, context: dict[str, Any]) -> dict[str, Any]:
+        """Return an element's context with the texts that a model step's prompts get for its numbers, such as 7.5%."""
+        shown: ShownTexts = context[SHOWN]
+        rows = shown.get(self._input or "", ())
+        item = context["item"]
+        if self.step.model is None or context["index"] >= len(rows) or not isinstance(item, dict):
+            return context
+        texts = rows[context["index"]]
+        inserted = {column: text for column, text in texts.items() if column not in self._computed_columns}
+        return {**context, "item": item | inserted, _PLACEHOLDER_TEXTS: texts}
 
     def has_blank_row(self, context: Context, inputs: Collection[str]) -> bool:
         """Return whether the item is a row of one of these inputs, and has no text for the step's prompt."""
@@ -178,7 +194,7 @@ class PreparedStep:
         if not self._element_is_row:
             return row
         item = context["item"]
-        return (item if isinstance(item, dict) else {"item": item}) | row
+        return (item if isinstance(item, dict) else {"item": item}) | context.get(_PLACEHOLDER_TEXTS, {}) | row
 
     def arguments(self, context: Context, budget: Budget | None = None) -> dict[str, Any]:
         """Return the arguments for the step's handler or model. For an `http` step, the handler is `api`.

@@ -50,6 +50,16 @@ def item_fields(expression: Expression) -> list[str]:
     return [path[1] for path in paths if path[0] == "item" and len(path) > 1]
 
 
+def computed_columns(step: Step, language: Expressions) -> set[str]:
+    """Return the fields of `item` that a model step's expressions compute with, and do not merely insert."""
+    return {
+        field
+        for expression in prompt_expressions(step, language)
+        for field in item_fields(expression)
+        if expression.source.strip() != f"item.{field}"
+    }
+
+
 def deciding_columns(step: Step, language: Expressions) -> list[str]:
     """Return the columns without whose text a step has nothing to ask about a row.
 

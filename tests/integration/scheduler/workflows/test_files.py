@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 import sys
 from datetime import datetime
 from pathlib import Path
@@ -369,16 +370,36 @@ def test_a_declared_number_with_two_readings_is_refused(service):
     assert "for 1250.0, add --decimal ','" in run(*READ, status=2)
 
 
-def test_a_percentage_in_a_prompt_and_a_column_in_the_system_message_are_named(service):
-    book = openpyxl.Workbook()
-    book.active.append(["text", "margin", "language"])
-    book.active.append([0.075, 0.2, "French"])
-    book.active["A2"].number_format = book.active["B2"].number_format = "0.0%"
-    book.save("tickets.xlsx")
+@pytest.mark.parametrize(
+    "step, asked",
+    [
+        (ASK, "on {}"),
+        (ASK | {"prompt": "{text} ${item.text > 0.0}"}, "{} true"),
+        (ASK | {"prompt": None, "args": {"prompt": "on ${item.text}"}}, "on {}"),
+    ],
+)
+def test_prompts_get_the_formats_although_others_get_the_numbers(service, step, asked):
+    double = {"id": "double", "handler": "rates:double", "foreach": "input.tickets", "args": {"n": "${item.text}"}}
+    Path("rates.py").write_text("def double(n):\n    return n * 2\n")
+    output = {"tickets": "${input.tickets}", "double": "${steps.double.result}", "inputs": "${size(input)}"}
+    define(step, double, output=output)
+    printed = run(*save_rates(), "--out", "out.jsonl")
+    assert sorted(service.prompts) == [asked.format("25%"), asked.format("7.5%")]
+    assert [(row["text"], row["double"]) for row in rows_in("out.jsonl")] == [(0.075, 0.15), (0.25, 0.5)]
+    assert '{"inputs":1}' in printed
+
+
+def test_a_retry_on_the_latest_version_keeps_the_formats(service):
+    define(ASK | {"prompt": "{text} ${item.margin / 'x'}"})
+    failed = re.search(r"run_\w+", run(*save_rates(), status=1))[0]
     define(ASK)
-    printed = run("flow.json", "--input-file", "tickets=tickets.xlsx")
-    assert "the prompts get 'text' as plain numbers" in printed
-    assert service.prompts == ["on 0.075"]
+    workflow("publish", "flow.json")
+    workflow("retry", failed, "--latest")
+    assert sorted(service.prompts) == ["on 25%", "on 7.5%"]
+
+
+def test_the_input_with_the_formats_takes_nothing_else(service):
+    assert "'$shown' is reserved" in run("flow.json", "--input", "tickets=[]", "--input", "$shown=1", status=2)
 
 
 def run_with_notes(notes, *arguments, prompt="{who} {note}", status=0):

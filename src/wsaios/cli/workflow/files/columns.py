@@ -7,18 +7,17 @@ from operator import or_
 from types import NoneType
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from wsaios.batches.plan.inputs.braces import check_braces
 from wsaios.batches.rows.prompts import template_error
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.definitions.template import value_of
 from wsaios.definitions.workflow.definition import Definition, Step
-from wsaios.definitions.workflow.prepared import Output, PreparedStep
 from wsaios.definitions.workflow.row_columns import (
-    input_of,
     item_fields,
     placeholders_of,
     prompt_columns,
-    prompt_expressions,
     template_of_step,
 )
 from wsaios.definitions.workflow.template import expressions_in, prepared, split_template
@@ -47,7 +46,6 @@ class ExpectedColumns:
         wanted: The columns that the reader looks for, the main one first.
         used: Those of them that prompts and arguments have.
         in_prompts: The placeholders of the model steps, and the fields of `item` that their prompts are made of.
-        formatted: Those of them that get their number formats, because nothing else needs them as numbers.
         beside_others: Those of them that share a prompt with others, in a step without a condition.
         needed: The columns in which a row may need a value: arguments, ids, and declared columns that are no texts.
         has_numbers: Whether a column is declared as a number.
@@ -66,11 +64,6 @@ class ExpectedColumns:
         self.used = (*placeholders, *fields)
         asked = [(step, prompt_columns(step, language)) for step in steps if step.model is not None]
         self.in_prompts = _distinct(names for _, names in asked)
-        computed = (column for step, _ in asked for column in _computed_fields(step, language))
-        declared = (column for column, kinds in self._types.items() if "string" not in kinds)
-        numbers = {*ids, *declared, *computed}
-        is_only_asked = not _has_other_readers(definition, name, language)
-        self.formatted = [column for column in self.in_prompts if is_only_asked and column not in numbers]
         self.beside_others = _distinct(names for step, names in asked if len(names) > 1 and not step.when)
         self._asked = asked
         self.needed = (*fields, *ids, *typed)
@@ -91,7 +84,7 @@ class ExpectedColumns:
         """
         cells = TypedCells(self._arguments, spreadsheet=table.kind == "xlsx")
         find_mark = table.decimal_finder() if self.has_numbers else None
-        for row in map(Row.as_shown, rows):
+        for row in map(_without_escapes, rows):
             self._check_prompts(row, table)
             yield self._typed(row, cells, table, find_mark and partial(find_mark, row)) if self._types else row.values
 
@@ -131,6 +124,19 @@ class ExpectedColumns:
         return values
 
 
+def formatted_numbers(row: Row) -> dict[str, str]:
+    """Return the texts that prompts get in place of a row's numbers."""
+    return {column: text for column, text in (row.shown or {}).items() if not isinstance(row.values[column], str)}
+
+
+def _without_escapes(row: Row) -> Row:
+    """Return the row with the texts as prompts get them. Its numbers stay numbers."""
+    if not row.shown:
+        return row
+    texts = {column: text for column, text in row.shown.items() if isinstance(row.values[column], str)}
+    return replace(row, values=row.values | texts)
+
+
 def _declared_types(definition: Definition, name: str) -> dict[str, list[str]]:
     """Return the JSON types of each column that an input's declaration names."""
     declaration = definition.input.get(name)
@@ -164,20 +170,3 @@ def _item_fields(step: Step, language: Expressions) -> Iterator[str]:
     http = [] if step.http is None else [step.http.url, step.http.json, step.http.params]
     templates = [step.args, step.batch_options, list(step.command), step.env, step.stdin, http]
     return chain.from_iterable(map(item_fields, expressions_in(prepared(templates, language.compile))))
-
-
-def _has_other_readers(definition: Definition, name: str, language: Expressions) -> bool:
-    """Return whether anything reads an input apart from the model steps that run for each of its rows."""
-    expressions = list(Output(definition.output, language).expressions)
-    for step in definition.steps:
-        is_asking = step.model is not None and input_of(step) == name
-        own = PreparedStep(step, language).expressions
-        expressions += (expression for expression in own if not (is_asking and expression.source == step.foreach))
-    paths = (reference.path for expression in expressions for reference in expression.references)
-    return any(path[:2] in {("input",), ("input", name)} for path in paths)
-
-
-def _computed_fields(step: Step, language: Expressions) -> Iterator[str]:
-    """Yield the fields of `item` that a step's prompt computes with, and does not merely insert."""
-    for expression in prompt_expressions(step, language):
-        yield from (field for field in item_fields(expression) if expression.source.strip() != f"item.{field}")
