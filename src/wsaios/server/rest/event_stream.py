@@ -12,6 +12,7 @@ from starlette.types import Receive, Scope, Send
 
 from wsaios.kernel.errors import WsaiosError
 from wsaios.scheduler.api.ledger_outages import retry_in_outage
+from wsaios.scheduler.api.text_readers import TextReaders
 from wsaios.scheduler.api.updates import Kind, Update, updates
 from wsaios.scheduler.requests import StatusOf
 from wsaios.server.rest.online_calls import KEEP_ALIVE_S
@@ -45,7 +46,9 @@ async def _update_events(rest: AsyncGenerator[Update | None, None]) -> AsyncGene
 
 async def _text_events(call: Call, task: int, task_id: str) -> AsyncGenerator[bytes, None]:
     sent_s = time.monotonic()
-    async with aclosing(call.gateway.texts.pages(task)) as pages:
+    # The shared readers bypass the guard, which hides the text of subtasks and chats from a viewer.
+    readers = TextReaders(call.guard.ask) if call.guard.is_viewer else call.gateway.texts
+    async with aclosing(readers.pages(task)) as pages:
         async for page in pages:
             events = [_event("text", piece) for piece in page.pieces]
             if page.state:
