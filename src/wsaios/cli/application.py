@@ -16,6 +16,7 @@ COMMANDS: Final = {
     "batch": "batch.commands:batch",
     "compare": "compare.command:compare",
     "task": "task.commands:task",
+    "chat": "chat.commands:chat",
     "workflow": "workflow.commands:workflow",
     "trigger": "trigger.commands:trigger",
     "goal": "goal.commands:goal",
@@ -55,7 +56,7 @@ Run each row of a file through a model:
 class _Root(GroupedCommands):
     groups: ClassVar[Groups] = {
         "Run files and models": ("batch", "compare", "model", "usage"),
-        "Run tasks and workflows": ("task", "workflow", "trigger", "emit", "goal", "state", "rule"),
+        "Run tasks and workflows": ("task", "chat", "workflow", "trigger", "emit", "goal", "state", "rule"),
         "Start a scheduler or workers": ("work", "serve", "worker", "cluster"),
         "Configure": ("config", "limit", "policy", "key", "plugin"),
         "Monitor and maintain": ("doctor", "ledger", "alert", "audit", "anomalies"),

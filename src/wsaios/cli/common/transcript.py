@@ -1,7 +1,7 @@
 """Text output for transcripts, and for the answers of models among a task's steps."""
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -23,11 +23,16 @@ def transcript_lines(task_id: str, entries: Sequence[TranscriptStep]) -> Iterato
     has_several = len({_conversation_of(entry) for entry in entries if entry.model} - {""}) > 1
     for entry in entries:
         yield printable(_heading(entry, names_conversation=has_several))
-        for label, text in (*_message_lines(entry), *_outcome_lines(task_id, entry)):
-            for number, line in enumerate(text.split("\n")):
-                yield printable(f"  {'' if number else label:<{_LABEL_WIDTH}} {line}".rstrip())
+        yield from map(printable, labelled_lines((*_message_lines(entry), *_outcome_lines(task_id, entry))))
     for note in dict.fromkeys(entry.note for entry in entries if entry.note):
         yield from ("", note)
+
+
+def labelled_lines(texts: Iterable[Line], indent: str = "  ") -> Iterator[str]:
+    """Put each text beside its label. Its later lines are indented too, so that none can pass for a label."""
+    for label, text in texts:
+        for number, line in enumerate(text.split("\n")):
+            yield f"{indent}{'' if number else label:<{_LABEL_WIDTH}} {line}".rstrip()
 
 
 def part_text(part: Part) -> str:  # noqa: PLR0911  # one for each type

@@ -29,6 +29,7 @@ from wsaios.server.rest.routes import (
     batch_trials,
     batch_uploads,
     batches,
+    chats,
     config,
     control,
     durable,
@@ -71,6 +72,7 @@ ROUTES: Final = (
     alerts.routes,
     durable.routes,
     waiting_steps.routes,
+    chats.routes,
     *openai_api.OTHER_ROUTES,
 )
 """The routes under /api/v1, /v1 and /v2. They are matched in this order, so the busiest come first."""

@@ -16,6 +16,7 @@ NULL: Final = msgspec.Raw(b"null")
 Priority = Annotated[int, msgspec.Meta(ge=-PRIORITY_INPUT_MAX, le=PRIORITY_INPUT_MAX)]
 Count = Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 Seconds = Annotated[float, msgspec.Meta(ge=0)]
+MaxCost = Annotated[float, msgspec.Meta(ge=0, le=1e9)]
 Moment = Annotated[datetime, msgspec.Meta(tz=True)] | float
 
 
@@ -80,7 +81,7 @@ class NewTask(TaskOptions, kw_only=True):
     arguments: dict[str, Any] = msgspec.field(default_factory=dict)
     idempotency_key: Name | None = None
     order_key: Name | None = None
-    max_cost: Annotated[float, msgspec.Meta(ge=0, le=1e9)] | None = None
+    max_cost: MaxCost | None = None
     depends_on: Annotated[list[str], msgspec.Meta(max_length=10_000)] | None = None
 
 

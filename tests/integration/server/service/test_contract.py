@@ -70,6 +70,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
     ok(owner.post("/workflows", json=waiting_workflow(name)), 201)
     ok(owner.put(f"/triggers/{name}", json=trigger))
     ok(served.http.patch("/limits", json={"limits": [{"on": f"tenant:{tenant}", "running": {"tasks": 9}}]}))
+    ok(owner.post(f"/chats/{name}/messages", json={"handler": "echo", "text": name, "delay_s": 3600}), 201)
     secrets = {
         "task_id": submit(owner, "echo", delay_s=3600),
         "batch_id": ok(owner.post("/batches", json={"handler": "echo", "rows": [{}], "delay_s": 3600}), 201)["id"],
@@ -77,6 +78,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "key_id": ok(owner.post("/keys", json={"role": "viewer"}), 201)["id"],
         "goal_id": ok(owner.post("/goals", json=goal | {"desc": name}), 201)["id"],
         "name": name,
+        "chat": name,
     }
 
     def owners_view():
@@ -89,6 +91,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
             "/goals",
             "/workflows/{name}",
             "/keys",
+            "/chats/{chat}/turns",
         )
         return [ok(owner.get(path.format(**secrets))) for path in paths] + [ok(served.http.get("/overview"))["paused"]]
 
@@ -116,6 +119,8 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "remove_quota": (None, {403}),
         "set_policy": ({"policy": "fcfs"}, {403}),
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
+        "send_chat_message": ({"handler": "echo", "text": "Hello", "tenant": tenant}, {403}),
+        **dict.fromkeys(("list_chat_turns", "stop_chat", "delete_chat"), (None, {200})),
         "flush": (None, {204}),
         "list_alerts": (None, {403}),
         "list_config_versions": (None, {403}),
@@ -132,7 +137,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         body, statuses = attempts.get(operation["operationId"], (None, {404} if "{" in template else {200}))
         if operation["tags"][0] in {"state", "relations", "rules"}:
             body, statuses = GLOBAL_BODIES.get(operation["operationId"]), {403}
-        path = template.format(**secrets, tenant=tenant, worker="w", number=1, key="site", entity="site")
+        path = template.format(**secrets, tenant=tenant, worker="w", number=1, position=0, key="site", entity="site")
         if operation["operationId"] == "upload_batch":
             form = {"handler": "echo", "options": f'{{"tenant": "{tenant}"}}'}
             response, statuses = other.post(path, files={"file": ("a.csv", "a\n1\n")}, data=form), {403}
@@ -145,7 +150,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         if response.is_success:
             assert not [each for each in (tenant, *secrets.values()) if each in response.text], template
         if "tenant" in [each["name"] for each in operation["parameters"] if each["in"] == "query"]:
-            problem(other.get(path, params={"tenant": tenant}), 403)
+            problem(other.request(method, path, params={"tenant": tenant}), 403)
     assert owners_view() == before
     assert ok(other.get("/overview"))["live"] == {}
 

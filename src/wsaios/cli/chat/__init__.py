@@ -1,0 +1,1 @@
+"""``wsaios chat``: stored chats."""

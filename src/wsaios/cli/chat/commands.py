@@ -1,0 +1,132 @@
+"""``wsaios chat``: list, show, export and delete chats."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+import typer
+
+from wsaios.cli.common.connect import open_client
+from wsaios.cli.common.errors import reporting_errors
+from wsaios.cli.common.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.cli.terminal.streams import print_stderr
+from wsaios.kernel.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from wsaios.scheduler.api.chats import Ask
+
+T = TypeVar("T")
+chat = typer.Typer(name="chat", help="List, show, export and delete chats.", no_args_is_help=True)
+ChatArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a chat.")]
+TenantOption = Annotated[
+    str, typer.Option("--tenant", metavar="NAME", help="The chat's tenant. Default: your own.", show_default=False)
+]
+TenantFilter = Annotated[
+    str, typer.Option("--tenant", metavar="NAME", help="Only the chats of this tenant.", show_default=False)
+]
+
+
+@chat.command("list")
+def list_chats(
+    *,
+    tenant: TenantFilter = "",
+    limit: Annotated[int, typer.Option("--limit", metavar="N", min=1, help="Maximum number of chats to list.")] = 100,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List chats, ordered by tenant and name."""
+    with open_client(ledger, as_json=as_json) as client:
+        chats = client.chats(tenant=tenant or None, limit=limit + 1)
+    listed = chats[:limit]
+    if as_json:
+        print_json(listed)
+    else:
+        rows = [[info.tenant, info.name, info.handler, info.last_sent_at] for info in listed]
+        print_lines(table(["tenant", "chat", "handler", "last message"], rows) if rows else ["no chats"])
+    if len(chats) > limit:
+        print_stderr("wsaios: there are more; raise --limit, or add --tenant")
+
+
+@chat.command()
+def show(
+    name: ChatArgument,
+    *,
+    tenant: TenantOption = "",
+    last: Annotated[int | None, typer.Option("--last", metavar="N", min=1, help="Show only the last N turns.")] = None,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Print a chat's messages, tool calls and replies, with the cost of each turn."""
+    from wsaios.cli.chat.views import chat_lines
+    from wsaios.scheduler.api.chats import last_turns
+    from wsaios.scheduler.requests import MAX_NUMBER
+
+    with reporting_errors(as_json=as_json):
+        turns = _with_client(ledger, lambda ask: last_turns(ask, tenant, name, last or MAX_NUMBER))
+        if not turns:
+            raise _unknown(name, tenant)
+    if as_json:
+        print_json(turns)
+    else:
+        print_lines(chat_lines(turns))
+
+
+@chat.command()
+def export(
+    name: Annotated[str | None, typer.Argument(metavar="[NAME]", help="Export only the chats with this name.")] = None,
+    *,
+    tenant: TenantFilter = "",
+    ledger: LedgerOption = None,
+) -> None:
+    """Print chats as JSON Lines, one chat per line, for `wsaios batch run`.
+
+    Each line has id, tenant, chat, the whole conversation as text, and its turns. Files are only named.
+    """
+    from wsaios.cli.chat.views import export_row
+    from wsaios.scheduler.api.chats import all_chats, last_turns
+
+    async def print_rows(ask: "Ask") -> int:
+        count = 0
+        async for info in all_chats(ask, tenant):
+            if name in {None, info.name} and (turns := await last_turns(ask, info.tenant, info.name)):
+                print_json(export_row(info.tenant, info.name, turns))
+                count += 1
+        return count
+
+    with reporting_errors(as_json=False):
+        if not _with_client(ledger, print_rows) and name is not None:
+            raise _unknown(name, tenant)
+
+
+@chat.command()
+def delete(
+    name: ChatArgument, *, tenant: TenantOption = "", ledger: LedgerOption = None, as_json: JsonOption = False
+) -> None:
+    """Stop a chat, and permanently delete its turns and files."""
+    from wsaios.kernel.reports.views import amount
+    from wsaios.scheduler.requests import DeleteChat
+
+    with reporting_errors(as_json=as_json):
+        if not (count := _with_client(ledger, lambda ask: ask(DeleteChat(tenant, name)))):
+            raise _unknown(name, tenant)
+    if as_json:
+        print_json({"chat": name, "deleted": count})
+    else:
+        print_lines([printable(f"{name}: deleted with {amount(count, 'turn')}")])
+
+
+def _with_client(ledger: str | None, work: Callable[["Ask"], Awaitable[T]]) -> T:
+    """Run `work` with a function that sends requests. A `Chat` would need the name of its handler."""
+    from wsaios.sdk.client.client import AsyncClient
+
+    async def run() -> T:
+        async with AsyncClient(ledger) as client:
+            return await work(client.asked)
+
+    return asyncio.run(run())
+
+
+def _unknown(name: str, tenant: str) -> InvalidInput:
+    owner = f"the tenant {tenant!r} has none" if tenant else "there is none"
+    return InvalidInput(f"chat {name!r}", f"{owner} with this name; `wsaios chat list` shows each chat's --tenant")

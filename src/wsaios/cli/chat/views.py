@@ -1,0 +1,59 @@
+"""A chat as text, and as a line of an export."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from wsaios.cli.common.transcript import Line, labelled_lines
+from wsaios.cli.terminal.output import printable
+from wsaios.kernel.chats.history import as_text
+from wsaios.kernel.chats.turns import OPEN, ChatTurn, ToolCall
+from wsaios.kernel.costs.usage import format_usage
+from wsaios.kernel.reports.views import amount
+
+_UNFINISHED_CALLS: Final = {
+    "asked": ("waits for an approval", "it was not run"),
+    "begun": ("is running", "it may or may not have had its effect"),
+}
+"""What to say about a call while its turn is open, and once that has ended."""
+
+
+def chat_lines(turns: Sequence[ChatTurn]) -> Iterator[str]:
+    """Format each turn as a heading and indented text, for a terminal."""
+    for turn in turns:
+        facts = [f"{turn.sent_at:%Y-%m-%d %H:%M:%S}", turn.task, turn.state]
+        if turn.usage:
+            facts.append(format_usage(turn.usage))
+        yield "  ".join(facts)
+        yield from map(printable, labelled_lines(_turn_lines(turn)))
+
+
+def export_row(tenant: str, chat: str, turns: Sequence[ChatTurn]) -> dict[str, Any]:
+    """Return a chat as a row for ``batch run``. Its id is that of its first turn, which stays as the chat grows."""
+    lines = labelled_lines((line for turn in turns for line in _turn_lines(turn)), indent="")
+    return {"id": turns[0].task, "tenant": tenant, "chat": chat, "conversation": "\n".join(lines), "turns": turns}
+
+
+def _turn_lines(turn: ChatTurn) -> Iterator[Line]:
+    if turn.text:
+        yield "user", turn.text
+    for file in turn.files:
+        yield "file", f"{file.name} ({file.media_type}, {amount(file.size_bytes, 'byte')})"
+    for call in turn.calls:
+        yield from _call_lines(call, is_open=turn.state == OPEN)
+    if turn.reply is not None:
+        yield "assistant", as_text(turn.reply)
+    if turn.partial_reply:
+        yield "unfinished", turn.partial_reply
+    if turn.state not in {OPEN, "succeeded"}:
+        yield turn.state, turn.error or "the turn ended without a reply"
+
+
+def _call_lines(call: ToolCall, *, is_open: bool) -> Iterator[Line]:
+    yield "tool", f"{call.tool}({as_text(call.arguments)})"
+    if call.asked_arguments is not None:
+        yield "edited", f"by the approver; the model had asked for {as_text(call.asked_arguments)}"
+    if call.state in _UNFINISHED_CALLS:
+        while_open, once_ended = _UNFINISHED_CALLS[call.state]
+        yield "no result", while_open if is_open else once_ended
+    else:
+        yield "result" if call.state == "succeeded" else call.state, as_text(call.result)
