@@ -2,8 +2,8 @@
 
 METHODS = {
     "Operations": """
-        alerts arguments attention batch_status batches cancel cancel_all chat chats delete_batch drain_worker
-        emit flush goal_cycles history limit lock order_by overview pause published quota replay resume retry rollout
+        alerts arguments attention batch_status batches cancel cancel_all chat chats delete_batch drain_worker emit
+        erase flush goal_cycles history limit lock order_by overview pause published quota replay resume retry rollout
         rollout_status route run_definition run_end run_result run_status run_steps runs search_runs search_tasks
         set_quota signal signal_task state_history status stream task_logs task_steps task_transcript tasks
         unfinished_clean_ups update_batch update_run usage wait why workers

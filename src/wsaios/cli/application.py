@@ -37,6 +37,7 @@ COMMANDS: Final = {
     "policy": "admin.policy:policy",
     "key": "admin.access:key",
     "audit": "admin.access:audit",
+    "erase": "admin.erase:erase",
     "simulate": "simulate.command:simulate",
     "tune": "tune.command:tune",
     "loadtest": "loadtest.command:loadtest",
@@ -59,7 +60,7 @@ class _Root(GroupedCommands):
         "Run tasks and workflows": ("task", "chat", "workflow", "trigger", "emit", "goal", "state", "rule"),
         "Start a scheduler or workers": ("work", "serve", "worker", "cluster"),
         "Configure": ("config", "limit", "policy", "key", "plugin"),
-        "Monitor and maintain": ("doctor", "ledger", "alert", "audit", "anomalies"),
+        "Monitor and maintain": ("doctor", "ledger", "alert", "audit", "erase", "anomalies"),
         "Measure and tune": ("loadtest", "simulate", "tune"),
     }
 

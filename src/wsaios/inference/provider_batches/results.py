@@ -15,6 +15,7 @@ from wsaios.inference.provider_batches.api import BatchApi, Status, row_of
 from wsaios.inference.provider_batches.host import Host, adapter_of
 from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_limit
 from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRow, SentRows, attempt_of
+from wsaios.inference.serving.cache_owners import CacheOwner
 from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.costs.prices import BATCH_TIER
@@ -83,7 +84,7 @@ class JobResults:
                     answers[sent.cache_key] = outcome.answer
                 if len(reports) >= _COMMIT_ROWS or size_bytes >= _COMMIT_BYTES or count == job.rows:
                     if model is not None and model.cache is not None:
-                        await model.cache.keep(answers, dict.fromkeys(answers, job.batch))
+                        await model.cache.keep(answers, dict.fromkeys(answers, CacheOwner(job.tenant, job.batch)))
                     await self._stop_batch()
                     await commit(count, reports)
                     reports = []

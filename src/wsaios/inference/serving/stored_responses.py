@@ -17,9 +17,10 @@ from wsaios.inference.formats.requests import is_responses
 from wsaios.inference.formats.responses_api.from_chat import TRANSLATED_PREFIX
 from wsaios.inference.formats.responses_api.references import confined, created_ids, earlier_turns, mentioned_ids
 from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.erasure.owners import owner_link
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.ports.model import ApiRequest, ErrorResponse, ModelInput, ModelOutput
-from wsaios.kernel.storage.record import Record
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.api.call_rules import RESPONSE_IDS
 from wsaios.scheduler.api.records import Records
 
@@ -71,16 +72,17 @@ class StoredResponses:
             turn_issuers.reset(token)
         expires_us = round((time.time() + _KEPT_S) * 1e6)
         created = [
-            Record(_key(tenants[given.row], stored_id), _record_value(answer, issuers), expires_us)
+            change
             for given, answer in zip(inputs, answers, strict=True)
             if is_responses(given) and isinstance(answer, ModelOutput)
             if not str(answer.value.get("id")).startswith(TRANSLATED_PREFIX)
             for stored_id in created_ids(answer.value)
+            for change in _recording(tenants[given.row], stored_id, _record_value(answer, issuers), expires_us)
         ]
         if created and records is not None:
             # The answer is paid for, so it is returned even if it cannot be continued.
             with suppress(WsaiosError):
-                await records.write(created)
+                await records.apply(created)
         return answers
 
     def _report_refused_reasoning(self, answer_without_it: Answer) -> None:
@@ -100,6 +102,12 @@ async def _answer_allowed(call: Call, checked: Sequence[ModelInput | Exception])
 
 def _is_bad_request(answer: Answer) -> bool:
     return isinstance(answer, ErrorResponse) and answer.status_code in _BAD_REQUEST
+
+
+def _recording(tenant: str, stored_id: str, value: bytes, expires_us: int) -> list[RecordChange]:
+    """Return the records that say that a tenant owns an id."""
+    key = _key(tenant, stored_id)
+    return [RecordChange(RESPONSE_IDS, key, value, expires_us), owner_link(tenant, 0, RESPONSE_IDS, key, expires_us)]
 
 
 def _record_value(output: ModelOutput, issuers: dict[str, str]) -> bytes:

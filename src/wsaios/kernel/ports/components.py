@@ -36,6 +36,9 @@ class Goals(Protocol):
     def finish(self, goal: str) -> None:
         """Abandon a goal."""
 
+    def remove(self, goal: str) -> None:
+        """Delete a finished goal, if it exists."""
+
     def get(self, goal: str) -> GoalView:
         """Return a goal with its progress."""
 

@@ -16,7 +16,7 @@ from msgspec.structs import asdict
 
 from wsaios.kernel.errors import LedgerBroken, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState
+from wsaios.kernel.ports.ledger import Commit, Committed, Reads, RecoveryState, Removal
 from wsaios.kernel.tasks.task import Batch, Shard, Task
 from wsaios.ledger.leadership import Holder, LeaderLock, current_holder
 from wsaios.ledger.location import locate
@@ -169,6 +169,12 @@ class SqliteLedger:
                 removed = session.pruner.delete_tasks(self._epoch, ids)
             self._has_deleted |= removed > 0
             return removed
+
+    def erase(self, removal: Removal, rows: int, held: Collection[int]) -> bool:
+        """Delete a part of a removal. See `Ledger.erase`."""
+        with self._mutex, translated(self.name):
+            self._has_deleted = True
+            return self._require_session().pruner.erase(self._epoch, removal, rows, held)
 
     def erase_deleted(self, *, compact: bool) -> bool:
         """Empty the log; with `compact`, first rewrite a small ledger. See `Ledger.erase_deleted`."""

@@ -15,8 +15,6 @@ from wsaios.kernel.tasks.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
 from wsaios.scheduler.requests import LockAct, Request
 
 LEASE_S: Final = 30.0
-SERVER_TENANT: Final = "wsaios:server"
-"""The tenant of the servers' own locks. No credential can have this name, and access control refuses to act for it."""
 _RENEWALS_PER_LEASE: Final = 3
 _FIRST_PAUSE_S: Final = 0.01
 _MAX_PAUSE_S: Final = 0.25

@@ -42,3 +42,7 @@ class Records:
         changes = [RecordChange(self.collection, key, None) for key in delete]
         changes += [RecordChange(self.collection, record.key, record.value, record.expires_us) for record in put]
         await self._ask(PutRecords(changes))
+
+    async def apply(self, changes: Iterable[RecordChange]) -> None:
+        """Apply changes to any collections in one commit."""
+        await self._ask(PutRecords(list(changes)))

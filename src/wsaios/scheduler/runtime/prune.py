@@ -1,14 +1,14 @@
 """Deletes finished work from the ledger in small chunks, after its retention time or when its batch is deleted."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
 from wsaios.kernel.clock import Clock
-from wsaios.kernel.errors import WsaiosError
-from wsaios.kernel.ports.ledger import Ledger
+from wsaios.kernel.errors import Unacknowledged, WsaiosError
+from wsaios.kernel.ports.ledger import Ledger, Removal
 from wsaios.kernel.ports.log import Log
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.sweeps.blobs import BlobSweep
@@ -116,6 +116,34 @@ class Pruning:
         if self.not_erased:
             self._log.warning("a deleted batch stays in the ledger's files until a later round", reason=self.not_erased)
         return True
+
+    async def erase(self, removal: Removal, rows: int) -> None:
+        """Delete a part of an erasure's data, `rows` rows at a time. Commits go on in between."""
+
+        def erase_part() -> bool:
+            if (core := self._loop.core) is None:
+                raise Unacknowledged("the scheduler is recovering from a failed commit")
+            return self._ledger.erase(removal, rows, core.table.shards)
+
+        while not await self._loop.run_between_steps(erase_part):
+            pass
+
+    async def release_blobs(self, keys: Collection[str]) -> int:
+        """Delete those of these blobs that nothing else uses or is uploading, and return their number."""
+        sweep = BlobSweep(self._ledger, 0)
+        sweep.release(keys)
+        while (has_more := await self._as_leader(sweep.step)) is not False:
+            if has_more is None:
+                raise Unacknowledged("the scheduler is recovering from a failed commit")
+        return sweep.deleted
+
+    async def clean_files(self) -> str:
+        """Remove deleted rows from the ledger's files. Say why that has failed, if it has."""
+        try:
+            await self._erase_deleted(compact=True)
+        except WsaiosError as error:
+            self.not_erased = str(error)
+        return self.not_erased
 
     async def _erase_deleted(self, *, compact: bool) -> None:
         """Remove deleted rows from the ledger's files. `compact` also drops the free space, which may hold them."""

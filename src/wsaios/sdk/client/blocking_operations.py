@@ -47,6 +47,7 @@ class BlockingOperations(Blocking[O_co]):
     batch_status = blocking(Operations.batch_status)
     update_batch = blocking(Operations.update_batch)
     delete_batch = blocking(Operations.delete_batch)
+    erase = blocking(Operations.erase)
     wait = blocking(Operations.wait)
     cancel = blocking(Operations.cancel)
     cancel_all = blocking(Operations.cancel_all)

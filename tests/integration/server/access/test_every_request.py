@@ -36,7 +36,7 @@ LOWEST_ROLES = {
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap
-        TriggerAct UpdateGoal BatchAskAgain DeleteChat
+        TriggerAct UpdateGoal BatchAskAgain DeleteChat Erase
     """,
     "admin": """
         CallComponent DrainWorker ListAlerts ListConfigVersions ListWorkers RolloutOf StartRollout StateHistory
@@ -215,7 +215,14 @@ async def test_another_tenants_id_is_denied(service, name, field, key):
     assert not _is_denial(allowed), allowed
 
 
-@pytest.mark.parametrize("name", [name for name in OFFERED if ("tenant", "tenant") in _id_fields(name)])
+async def test_an_erasure_must_name_even_the_callers_own_tenant(service):
+    answer = await _answer_or_error(service.user("a", "admin"), requests.Erase())
+    assert "name either a tenant or a task" in str(answer)
+
+
+@pytest.mark.parametrize(
+    "name", [name for name in OFFERED if ("tenant", "tenant") in _id_fields(name) and name != "Erase"]
+)
 async def test_a_request_that_names_no_tenant_is_limited_to_the_callers(service, name):
     service.scheduler.add_handler("answer", lambda chat: chat)
     user = service.user("a", "admin")

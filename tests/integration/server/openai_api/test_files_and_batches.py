@@ -35,7 +35,7 @@ from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client
 from wsaios.kernel.errors import Forbidden
-from wsaios.scheduler.api.locks import SERVER_TENANT
+from wsaios.kernel.tasks.lock import SERVER_TENANT
 from wsaios.server.access.identity import Role
 
 MONTH_S = 30 * 86_400

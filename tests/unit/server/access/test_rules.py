@@ -10,9 +10,9 @@ from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownHandler, Unknow
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.reports.views import Why
 from wsaios.kernel.tasks.live_text import UNKNOWN_TASK, TextCursor, TextPage
+from wsaios.kernel.tasks.lock import SERVER_TENANT
 from wsaios.kernel.workflows.trigger import OnChange, OnEvent, StartTask, StartWorkflow, TriggerSpec
 from wsaios.scheduler import requests
-from wsaios.scheduler.api.locks import SERVER_TENANT
 
 
 @pytest.mark.parametrize(

@@ -165,3 +165,8 @@ INSERT INTO fact (component, key, value, version, changed_us)
 SELECT 'clean_ups', 'upgrade', json_agg(id), 1, (SELECT clock_us FROM owner) FROM live
 WHERE json_typeof(replace(body::text, E'\\u0000', E'\\u0020')::json #> '{26,17}') = 'array'
 HAVING count(*) > 0 AND NOT EXISTS (SELECT FROM migration WHERE version = 24);
+
+-- No link leads from a task to the answers that it has cached so far, so an erasure names them until they have expired.
+INSERT INTO record (collection, key, expires_us, value)
+SELECT 'owners.missing'::bytea, 'model_cache'::bytea, max(expires_us), ''::bytea FROM record WHERE collection = 'model_cache' HAVING count(*) > 0
+ON CONFLICT DO NOTHING;

@@ -110,6 +110,59 @@ WHERE id = ANY (:ids::bigint[])
     AND id NOT IN (SELECT unnest(ARRAY(SELECT unnest(parents) FROM intake WHERE parents IS NOT NULL)))
 ORDER BY ended_us, id;
 
+-- name: records_erase
+-- Delete the records in some ranges of keys, which include both ends.
+-- Parameters: collections, firsts, lasts, limit
+DELETE FROM record USING (
+    SELECT found.* FROM unnest(:collections::bytea[], :firsts::bytea[], :lasts::bytea[]) AS given (collection, first, last), LATERAL (
+        SELECT collection, key FROM record
+        WHERE record.collection = given.collection AND record.key >= given.first AND record.key <= given.last LIMIT :limit::bigint
+    ) AS found LIMIT :limit::bigint
+) AS old WHERE record.collection = ANY (ARRAY[old.collection]) AND record.key = old.key;
+
+-- name: answers_erase
+-- Delete the entries in the index of answers of these batches.
+-- Parameters: ids, limit
+DELETE FROM answer_entry WHERE (batch, task, handler) IN (
+    SELECT batch, task, handler FROM answer_entry WHERE batch = ANY (:ids::bigint[]) LIMIT :limit::bigint
+);
+
+-- name: steps_erase
+-- Delete the steps of those of these runs that have finished.
+-- Parameters: ids, limit
+DELETE FROM step USING (
+    SELECT step.run, step.number, step.item FROM run JOIN step ON step.run = run.id
+    WHERE run.id = ANY (:ids::bigint[]) AND run.state >= 6 LIMIT :limit::bigint
+) AS old WHERE step.run = old.run AND step.number = old.number AND step.item = old.item;
+
+-- name: runs_erase
+-- Delete those of these runs that have finished.
+-- Parameters: ids
+DELETE FROM run WHERE id = ANY (:ids::bigint[]) AND state >= 6;
+
+-- name: keys_erase
+-- Delete an owner's idempotency keys: all of them, or those of some work.
+-- Parameters: owner, all_keys, ids, limit
+DELETE FROM idempotency WHERE (tenant, key) IN (
+    SELECT tenant, key FROM idempotency WHERE tenant = :owner::bytea AND (:all_keys::boolean OR task = ANY (:ids::bigint[]))
+    LIMIT :limit::bigint FOR UPDATE SKIP LOCKED
+);
+
+-- name: fact_log_erase
+-- Delete the log of all facts but the state's. A fact's present value stays, because the next version follows it.
+-- Parameters: limit
+DELETE FROM fact_log WHERE (component, digest, version) IN (
+    SELECT component, digest, version FROM fact_log AS log WHERE component <> 'state'::bytea AND NOT EXISTS (
+        SELECT 1 FROM fact WHERE fact.component = log.component AND fact.digest = log.digest AND fact.version = log.version
+    ) LIMIT :limit::bigint
+);
+
+-- name: shards_erase
+-- Delete a tenant's empty shards, except those that the scheduler holds in memory or an unfinished batch needs.
+-- Parameters: tenant, held
+DELETE FROM shard WHERE tenant = :tenant::text AND tasks = 0 AND id <> ALL (:held::bigint[])
+AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished);
+
 -- name: runs_going
 -- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
 -- Parameters: before_us, limit

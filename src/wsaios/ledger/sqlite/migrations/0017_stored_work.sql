@@ -66,3 +66,8 @@ INSERT INTO fact (component, key, value, version, changed_us)
 SELECT 'clean_ups', 'upgrade', ids, 1, (SELECT clock_us FROM owner) FROM (
     SELECT json_group_array(id) AS ids FROM live WHERE json_type(body, '$[26][17]') = 'array'
 ) WHERE ids <> '[]';
+
+-- No link leads from a task to the answers that it has cached so far, so an erasure names them until they have expired.
+INSERT INTO record (collection, key, expires_us, value)
+SELECT 'owners.missing', 'model_cache', max(expires_us), x'' FROM record WHERE collection = 'model_cache' HAVING count(*) > 0
+ON CONFLICT DO NOTHING;

@@ -85,6 +85,56 @@ SELECT json_group_array(json_array(id, shard, ended_us)) FROM outcome
 WHERE id IN (SELECT value FROM json_each(:ids)) AND id NOT IN (SELECT parent FROM release)
 AND NOT EXISTS (SELECT 1 FROM step WHERE step.task = outcome.id AND step.task <> 0);
 
+-- name: records_erase
+-- Delete the records in some ranges of keys, which include both ends.
+-- Parameters: ranges: [[collection, first, last], …], limit
+DELETE FROM record WHERE rowid IN (
+    SELECT record.rowid FROM json_each(:ranges) AS given CROSS JOIN record
+    ON record.collection = given.value ->> 0 AND record.key >= given.value ->> 1 AND record.key <= given.value ->> 2 LIMIT :limit
+);
+
+-- name: answers_erase
+-- Delete the entries in the index of answers of these batches.
+-- Parameters: ids: [id, …], limit
+DELETE FROM answer_entry WHERE rowid IN (
+    SELECT rowid FROM answer_entry WHERE batch IN (SELECT value FROM json_each(:ids)) LIMIT :limit
+);
+
+-- name: steps_erase
+-- Delete the steps of those of these runs that have finished.
+-- Parameters: ids: [id, …], limit
+DELETE FROM step WHERE run IN (SELECT value FROM json_each(:ids)) AND (run, number, item) IN (
+    SELECT step.run, step.number, step.item FROM run CROSS JOIN step ON step.run = run.id
+    WHERE run.id IN (SELECT value FROM json_each(:ids)) AND run.state >= 6 LIMIT :limit
+);
+
+-- name: runs_erase
+-- Delete those of these runs that have finished.
+-- Parameters: ids: [id, …]
+DELETE FROM run WHERE id IN (SELECT value FROM json_each(:ids)) AND state >= 6;
+
+-- name: keys_erase
+-- Delete an owner's idempotency keys: all of them, or those of some work.
+-- Parameters: owner, all_keys, ids: [id, …], limit
+DELETE FROM idempotency WHERE tenant = :owner AND key IN (
+    SELECT key FROM idempotency WHERE tenant = :owner AND (:all_keys OR task IN (SELECT value FROM json_each(:ids))) LIMIT :limit
+);
+
+-- name: fact_log_erase
+-- Delete the log of all facts but the state's. A fact's present value stays, because the next version follows it.
+-- Parameters: limit
+DELETE FROM fact_log WHERE (component, key, version) IN (
+    SELECT component, key, version FROM fact_log AS log WHERE (component < 'state' OR component > 'state') AND NOT EXISTS (
+        SELECT 1 FROM fact WHERE fact.component = log.component AND fact.key = log.key AND fact.version = log.version
+    ) LIMIT :limit
+);
+
+-- name: shards_erase
+-- Delete a tenant's empty shards, except those that the scheduler holds in memory or an unfinished batch needs.
+-- Parameters: tenant, held: [id, …]
+DELETE FROM shard WHERE tenant = :tenant AND tasks = 0 AND id NOT IN (SELECT value FROM json_each(:held))
+AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch AND batch.unfinished = 1);
+
 -- name: runs_going
 -- Mark the runs that finished before before_us for deletion. Lookups no longer return them.
 -- Parameters: before_us, limit

@@ -18,6 +18,10 @@ class ShardCleanup:
         self._window_threshold = _WINDOWS
         self._shard_threshold = _SHARDS
 
+    def evict_soon(self) -> None:
+        """Have the next sweep evict all that is unused, however little there is."""
+        self._shard_threshold = 0
+
     def sweep(self) -> None:
         """Evict unused windows and shards if their number exceeds the threshold."""
         table = self._table

@@ -99,6 +99,11 @@ class CancelledFunctions:
         """Whether `conclude_ready` has anything to look at."""
         return bool(self._waiting or self._waiting_with_undos)
 
+    @property
+    def tasks(self) -> set[int]:
+        """The tasks whose cancellations are not concluded, or whose undos have not ended."""
+        return set(self._all)
+
     def _queue_of(self, cancellation: Cancellation) -> dict[int, Cancellation]:
         return self._waiting_with_undos if cancellation.has_undos else self._waiting
 

@@ -59,6 +59,18 @@ class Catalog:
         is_published_by_tenant = published is not None and not published.reserved
         return prefix if is_published_by_tenant or prefix == run_tenant else DEFAULT_TENANT
 
+    def published_by(self, tenant: str) -> list[str]:
+        """Return the names of the workflows that a tenant's keys have published."""
+        prefix = f"{tenant}:"
+        return [name for name, workflow in self._workflows.items() if name.startswith(prefix) and not workflow.reserved]
+
+    def remove(self, name: str) -> None:
+        """Delete a published workflow, if it exists."""
+        if self._workflows.pop(name, None) is not None:
+            self._table.commit.facts.append((WORKFLOW, name, None))
+            for listener in self.listeners:
+                listener(name)
+
     def publish(self, event: Publish) -> None:
         """Publish a definition, by default for all new runs. One that was published before keeps its number."""
         table = self._table

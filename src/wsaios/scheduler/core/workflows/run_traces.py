@@ -6,7 +6,7 @@ from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.core.state.task_table import TaskTable
 
-_COLLECTION: Final = "run_traces"
+RUN_TRACES: Final = "run_traces"
 _KEPT_US: Final = 7 * 86_400_000_000
 """How long the trace context of a finished run is kept, so that a retry of the run continues the same trace."""
 
@@ -22,7 +22,7 @@ class RunTraces:
         """Store a new run's trace context."""
         if traceparent is not None:
             self.by_run[run] = traceparent
-            self._table.commit.records.append(RecordChange(_COLLECTION, str(run), traceparent.encode()))
+            self._table.commit.records.append(RecordChange(RUN_TRACES, str(run), traceparent.encode()))
 
     def load(self, run: int) -> None:
         """Load a run's trace context from the ledger, before any later query is answered."""
@@ -30,7 +30,7 @@ class RunTraces:
         def on_loaded(answer: QueryResult) -> None:
             self.by_run.update((run, record.value.decode()) for record in answer.records)
 
-        self._table.ask(RecordsByKey(_COLLECTION, (str(run),), self._table.now_us), on_loaded)
+        self._table.ask(RecordsByKey(RUN_TRACES, (str(run),), self._table.now_us), on_loaded)
 
     def end(self, run: int) -> None:
         """Add the trace context of a finished run to the effects, for the trace exporter, and let its record expire."""
@@ -38,5 +38,5 @@ class RunTraces:
         traceparent = self.by_run.pop(run, None)
         if traceparent is not None:
             table.effects.run_traces[run] = traceparent
-            change = RecordChange(_COLLECTION, str(run), traceparent.encode(), table.now_us + _KEPT_US)
+            change = RecordChange(RUN_TRACES, str(run), traceparent.encode(), table.now_us + _KEPT_US)
             table.commit.records.append(change)

@@ -1,7 +1,7 @@
 """Delete the blobs that no task refers to any more."""
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from wsaios.kernel.ports.ledger import ById, Commit, Ledger
@@ -26,6 +26,10 @@ class BlobSweep(Sweep):
     def __init__(self, ledger: Ledger, before_us: int, progress: SweepProgress | None = None) -> None:
         super().__init__(ledger, progress)
         self._before_us = before_us
+
+    def release(self, keys: Iterable[str]) -> None:
+        """Treat these blobs as if the pass had just deleted one of their uses."""
+        self.progress.released_blobs.update(map(_hash_of, keys))
 
     def _sweep(self) -> Iterator[bool]:
         if not self.progress.blobs_began_us:

@@ -5,6 +5,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.kernel.costs.accounts import kind_of
+from wsaios.kernel.erasure.owners import OWNERS, batch_link, owner_prefix
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.functions.durable import KEPT, prefix_of
 from wsaios.kernel.ids import encode
@@ -54,7 +55,7 @@ class BatchDeletion:
             if replaced_by in {0, batch_id}:
                 await self._delete_cached_answers(batch_id)
             else:
-                await self._transfer_cached_answers(batch_id, replaced_by)
+                await self._transfer_cached_answers(view.tenant, batch_id, replaced_by)
         if await self._pruning.delete_batch(batch_id):
             reason = self._pruning.not_erased
             return replace(view, meta={**view.meta, "not_erased": reason}) if reason else view
@@ -71,10 +72,13 @@ class BatchDeletion:
             answers = [RecordChange(MODEL_CACHE, record.key.removeprefix(prefix), None) for record in page]
             await self._records.write([*answers, *(RecordChange(CACHED_BY_BATCH, record.key, None) for record in page)])
 
-    async def _transfer_cached_answers(self, batch_id: int, new_batch_id: int) -> None:
+    async def _transfer_cached_answers(self, tenant: str, batch_id: int, new_batch_id: int) -> None:
         prefix = f"{batch_id}/"
+        own_links = await self._records.scan(OWNERS, owner_prefix(tenant, new_batch_id), "", 1, descending=False)
+        last_us = max((link.expires_us for link in own_links), default=0)
         while page := await self._records.scan(CACHED_BY_BATCH, prefix, "", _PAGE, descending=False):
-            changes = []
+            last_us = max(last_us, *(record.expires_us for record in page))
+            changes = [batch_link(tenant, new_batch_id, last_us)]
             for record in page:
                 new_key = f"{new_batch_id}/{record.key.removeprefix(prefix)}"
                 changes.append(RecordChange(CACHED_BY_BATCH, new_key, b"", record.expires_us))

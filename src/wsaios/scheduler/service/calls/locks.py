@@ -9,13 +9,12 @@ import msgspec
 from wsaios.definitions.calls import check_name, seconds
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.storage.record import RecordChange
-from wsaios.kernel.tasks.lock import MAX_LEASE_S, MIN_LEASE_S, LockVerb
+from wsaios.kernel.tasks.lock import LOCKS, MAX_LEASE_S, MIN_LEASE_S, LockVerb
 from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.scheduler import requests
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.storage.records import RecordService
 
-_LOCKS: Final = "locks"
 _KEPT_US: Final = 7 * 86_400 * 1_000_000
 """How long the record of an unused lock is kept.
 
@@ -67,13 +66,13 @@ class LockService:
             else:
                 return 0
             grant = _Grant("", token) if verb == "release" else _Grant(holder, token, now_us + lease_us)
-            await self._records.write([RecordChange(_LOCKS, key, msgspec.json.encode(grant), now_us + _KEPT_US)])
+            await self._records.write([RecordChange(LOCKS, key, msgspec.json.encode(grant), now_us + _KEPT_US)])
             return token
 
     async def _read(self, key: str) -> _Grant:
         while True:
             core = self._loop.core
-            records = await self._records.get(_LOCKS, [key])
+            records = await self._records.get(LOCKS, [key])
             # If the core was rebuilt during the read, another scheduler may have owned the ledger meanwhile. Read
             # again.
             if self._loop.core is core:

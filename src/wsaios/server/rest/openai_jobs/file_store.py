@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.kernel.errors import NotPossible, WsaiosError
 from wsaios.kernel.storage.chunks import CHUNK_BYTES, chunk_keys, deleting, tenant_key, writing
+from wsaios.kernel.storage.openai_records import CHUNKS, FILES, UNFINISHED_FILES
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
@@ -20,9 +21,6 @@ KEPT_S: Final = 30 * 86_400
 """How long batches and their files are kept by default."""
 ABANDONED_S: Final = 120
 """A file that has not been published, and has got no chunk for this long, is deleted, unless its job is open."""
-_FILES: Final = "openai.files"
-_CHUNKS: Final = "openai.chunks"
-_UNFINISHED: Final = "openai.unfinished_files"
 _PAGE: Final = 1000
 
 
@@ -52,9 +50,9 @@ class FileStore:
 
     def __init__(self, responder: Responder) -> None:
         self._ask = responder.ask
-        self._files = Records(responder.ask, _FILES)
-        self._chunks = Records(responder.ask, _CHUNKS)
-        self._unfinished = Records(responder.ask, _UNFINISHED)
+        self._files = Records(responder.ask, FILES)
+        self._chunks = Records(responder.ask, CHUNKS)
+        self._unfinished = Records(responder.ask, UNFINISHED_FILES)
 
     async def get(self, tenant: str, file_id: str) -> FileObject | None:
         """Return a tenant's file, or None if it has no such file."""
@@ -90,18 +88,18 @@ class FileStore:
         try:
             written_at = time.time()
             async for chunk in _chunked(pieces):
-                changes = writing(_CHUNKS, file.id, tenant_key(tenant, file.id), file.bytes, chunk, _expires_us(file))
+                changes = writing(CHUNKS, file.id, tenant_key(tenant, file.id), file.bytes, chunk, _expires_us(file))
                 file.bytes += len(chunk)
                 marker = msgspec.json.encode(_Unfinished(tenant, file, time.time(), job))
-                await self._ask(PutRecords([*changes, RecordChange(_UNFINISHED, file.id, marker)]))
+                await self._ask(PutRecords([*changes, RecordChange(UNFINISHED_FILES, file.id, marker)]))
                 if not job:
                     written_at = _still_written(file, written_at)
         except BaseException:
             with suppress(WsaiosError):
                 await self.delete(tenant, file)
             raise
-        described = RecordChange(_FILES, tenant_key(tenant, file.id), msgspec.json.encode(file), _expires_us(file))
-        return [described, RecordChange(_UNFINISHED, file.id, None)]
+        described = RecordChange(FILES, tenant_key(tenant, file.id), msgspec.json.encode(file), _expires_us(file))
+        return [described, RecordChange(UNFINISHED_FILES, file.id, None)]
 
     async def commit(self, changes: list[RecordChange]) -> None:
         """Apply the changes that `write` returned."""
@@ -110,8 +108,8 @@ class FileStore:
     async def delete(self, tenant: str, file: FileObject) -> None:
         """Delete a file and its content, whether or not it was published."""
         key = tenant_key(tenant, file.id)
-        described = [RecordChange(_FILES, key, None), RecordChange(_UNFINISHED, file.id, None)]
-        await self._ask(PutRecords([*described, *deleting(_CHUNKS, file.id, key, file.bytes)]))
+        described = [RecordChange(FILES, key, None), RecordChange(UNFINISHED_FILES, file.id, None)]
+        await self._ask(PutRecords([*described, *deleting(CHUNKS, file.id, key, file.bytes)]))
 
     async def delete_abandoned(self, open_jobs: Collection[str]) -> None:
         """Delete what is left of the files whose server died while it wrote them."""

@@ -10,6 +10,7 @@ from typing import Final, Literal
 import msgspec
 
 from wsaios.kernel.storage.chunks import tenant_key
+from wsaios.kernel.storage.openai_records import CANCELS, CUSTOM_IDS, JOB_KEYS, JOBS, OPEN_JOBS
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
@@ -19,11 +20,6 @@ from wsaios.server.rest.openai_jobs.ids import BATCH, is_id
 Status = Literal["validating", "failed", "in_progress", "finalizing", "completed", "expired", "cancelling", "cancelled"]
 IDS_PER_PAGE: Final = 200
 ENDED: Final = frozenset({"failed", "completed", "expired", "cancelled"})
-_JOBS: Final = "openai.batches"
-_OPEN: Final = "openai.open_batches"
-_CANCELS: Final = "openai.cancels"
-_CUSTOM_IDS: Final = "openai.custom_ids"
-_KEYS: Final = "openai.batch_keys"
 _PAGE: Final = 1000
 _US: Final = 1_000_000
 
@@ -138,18 +134,18 @@ class Jobs:
 
     def __init__(self, responder: Responder) -> None:
         self._ask = responder.ask
-        self._jobs = Records(responder.ask, _JOBS)
-        self._open = Records(responder.ask, _OPEN)
-        self._cancels = Records(responder.ask, _CANCELS)
-        self._custom_ids = Records(responder.ask, _CUSTOM_IDS)
-        self._keys = Records(responder.ask, _KEYS)
+        self._jobs = Records(responder.ask, JOBS)
+        self._open = Records(responder.ask, OPEN_JOBS)
+        self._cancels = Records(responder.ask, CANCELS)
+        self._custom_ids = Records(responder.ask, CUSTOM_IDS)
+        self._keys = Records(responder.ask, JOB_KEYS)
 
     async def create(self, job: Job, token: str, digest: str) -> None:
         """Store a new job, and for a day the `token` of its Idempotency-Key, if any, with its request's `digest`."""
-        changes = [RecordChange(_OPEN, job.key, b"")]
+        changes = [RecordChange(OPEN_JOBS, job.key, b"")]
         if token:
             value = msgspec.json.encode([job.batch.id, digest])
-            changes.append(RecordChange(_KEYS, token, value, (job.batch.created_at + 86_400) * _US))
+            changes.append(RecordChange(JOB_KEYS, token, value, (job.batch.created_at + 86_400) * _US))
         await self.save(job, changes)
 
     async def created_with(self, token: str) -> tuple[str, str] | None:
@@ -159,14 +155,14 @@ class Jobs:
 
     async def save(self, job: Job, also: Iterable[RecordChange] = (), until: float = 0) -> None:
         """Store a job in one commit with other changes. It is kept `until` that time, or for good."""
-        stored = RecordChange(_JOBS, job.key, msgspec.json.encode(job), int(until * _US))
+        stored = RecordChange(JOBS, job.key, msgspec.json.encode(job), int(until * _US))
         await self._ask(PutRecords([stored, *also]))
 
     async def close(self, job: Job, until: float) -> None:
         """Delete what only an unfinished job needs, and keep the job itself `until` that time."""
         while page := await self._custom_ids.scan(f"{job.batch.id}/", limit=20):
             await self._custom_ids.write(delete=[record.key for record in page])
-        await self.save(job, [RecordChange(_OPEN, job.key, None)], until)
+        await self.save(job, [RecordChange(OPEN_JOBS, job.key, None)], until)
 
     async def get(self, tenant: str, batch_id: str) -> Job | None:
         """Return a tenant's job, or None if it has no such job."""
@@ -205,7 +201,7 @@ class Jobs:
         for first in range(0, len(custom_ids), 10 * IDS_PER_PAGE):
             starts = range(first, min(first + 10 * IDS_PER_PAGE, len(custom_ids)), IDS_PER_PAGE)
             pages = ((at, msgspec.json.encode(custom_ids[at : at + IDS_PER_PAGE])) for at in starts)
-            await self._ask(PutRecords([RecordChange(_CUSTOM_IDS, f"{job.batch.id}/{at}", ids) for at, ids in pages]))
+            await self._ask(PutRecords([RecordChange(CUSTOM_IDS, f"{job.batch.id}/{at}", ids) for at, ids in pages]))
 
     async def custom_ids(self, job: Job, first: int) -> list[str]:
         """Return the page of custom ids that begins after `first` rows, a multiple of `IDS_PER_PAGE`."""

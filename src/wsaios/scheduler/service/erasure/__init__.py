@@ -1,0 +1,1 @@
+"""Erasing a tenant, a task or a chat."""
