@@ -79,7 +79,8 @@ def _content(name: str, parts: str) -> tuple[str, ...]:
 def _moved(name: str, earlier_name: str) -> InvalidInput:
     reason = (
         f"the request at {name!r} was at {earlier_name!r} before the function started again, so requests would get "
-        "each other's answers. If the block loops over a list, get the list in a step, or give each item its own block "
-        "and name"
+        "each other's answers. Restore the earlier order of the requests, and replay the task. If the block loops over "
+        "a list, get the list in a step. Use a new handler to add or remove a request, or to give each item its own "
+        "block and name"
     )
     return InvalidInput("conversation", reason)

@@ -63,6 +63,14 @@ async def test_the_error_names_the_first_step_that_differs_and_no_other_runs(sch
     assert mailing.sent == before
 
 
+@pytest.mark.parametrize("after", ["cd", "ba"], ids=["other_items", "moved_items"])
+async def test_the_error_says_how_to_continue_without_repeating_finished_steps(scheduler, after):
+    Mailing(scheduler, "ab", after)
+
+    with pytest.raises(TaskFailed, match=r"earlier arguments and replay it.*only in a new handler"):
+        await run(scheduler, "twice")
+
+
 @pytest.mark.parametrize("form", ["step", "call"])
 @pytest.mark.parametrize("before, after, sent", [("aba", "abac", "abac"), ("ab", "a", "ab"), ("a", "b", "a")])
 async def test_a_loop_may_grow_or_stop_early_and_a_single_step_may_change(scheduler, form, before, after, sent):

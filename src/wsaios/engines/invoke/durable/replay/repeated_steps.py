@@ -8,6 +8,16 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.durable import StepRecord
 
 
+def changed_loop(step: str, problem: str) -> InvalidInput:
+    """Return the error for a step of a loop that differs from an earlier start, with the ways to continue."""
+    reason = (
+        f"the step {step!r} {problem}. Get the items and other changing values in a step. To continue this task, pass "
+        f"the earlier arguments and replay it, or replay it with `--from` and {step!r}, which runs that step and the "
+        "later ones again. Name each step after its item only in a new handler, because a renamed step runs again"
+    )
+    return InvalidInput("name", reason)
+
+
 class RepeatedSteps:
     """Checks the steps of one call. A name that is used once identifies its step, whose arguments may then change.
 
@@ -40,12 +50,10 @@ class RepeatedSteps:
         self._changed.add(step.name)
 
     def _fail(self, name: str) -> Exception:
-        reason = (
-            f"the step {name!r} shares its name with others, and had other arguments before the function started "
-            "again, so the items of its loop may have moved. Name each step after its item, or get the items and "
-            "other changing values in a step. Then replay the task. If the arguments still differ, pass "
-            f"`--from` with {name!r}, which runs that step and the later ones again"
+        problem = (
+            "shares its name with others, and had other arguments before the function started again, so the items of "
+            "its loop may have moved"
         )
-        error = self._errors.final(InvalidInput("name", reason), "")
+        error = self._errors.final(changed_loop(name, problem), "")
         self.failure = self.failure or error
         return error
