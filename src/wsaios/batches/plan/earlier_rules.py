@@ -56,34 +56,43 @@ def plan_of_unfinished(
     is_unchanged = current is not None and not current.table.is_changed and not request.earlier_options
     if is_unchanged or request.fresh or find_batches is None:
         return None
-    batches = _batches_of_input(request, file, find_batches)
-    if not any(map(_is_left_over, batches)):
+    batches, left_over = _batches_of_input(request, file, find_batches)
+    if not left_over:
         return None
     file.earlier_rules = True
     with suppress(InvalidInput):  # then it is not that batch's command, and today's rules decide
         earlier = make_plan(replace(request, **request.earlier_options))
         plans = [earlier] if current is None else [earlier, current]
         newest = next((batch for batch in batches if any(_is_batch_of(plan, batch) for plan in plans)), None)
-        if newest is not None and _is_left_over(newest) and _continues(earlier, newest):
+        if newest is not None and newest.id in left_over and _continues(earlier, newest):
             return earlier, newest.id
     file.earlier_rules = False
     return None
 
 
-def _batches_of_input(request: BatchRequest, file: Source, find_batches: FindBatches) -> list[BatchView]:
-    """Return the batches of the same handler on the same bytes, newest first."""
+def _batches_of_input(
+    request: BatchRequest, file: Source, find_batches: FindBatches
+) -> tuple[list[BatchView], set[str]]:
+    """Return the batches of the same handler on the same bytes, newest first, and the ids of those that are left over.
+
+    Those have the earlier rules, and they or their folds are unfinished.
+    """
     # A file in the OpenAI Batch format may name its model itself.
     handler = request.callee if request.handler or request.model else ""
     try:
         batches = find_batches(handler)
         digest = file.digest() if batches else ""
     except WsaiosError:  # the run itself reports a ledger or a file that cannot be read
-        return []
-    return [batch for batch in batches if batch.meta.get("digest") == digest]
+        return [], set()
+    own = [batch for batch in batches if batch.meta.get("digest") == digest]
+    earlier = (batch for batch in own if has_earlier_rules(batch.meta))
+    return own, {batch.id for batch in earlier if not batch.finished or _has_folds_left(batch, batches, request.folds)}
 
 
-def _is_left_over(batch: BatchView) -> bool:
-    return has_earlier_rules(batch.meta) and not batch.finished
+def _has_folds_left(batch: BatchView, batches: list[BatchView], count: int | None) -> bool:
+    """Return whether a batch's `count` folds have begun and not all finished. A cap may stop them between two folds."""
+    folds = [fold for fold in batches if "fold_of" in fold.meta and fold.meta["fold_of"] == batch.meta.get("key")]
+    return bool(folds) and sum(bool(fold.finished) for fold in folds) < (count or 0)
 
 
 def _is_batch_of(plan: _Plan, batch: BatchView) -> bool:

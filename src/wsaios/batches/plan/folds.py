@@ -86,7 +86,9 @@ def _plan_fold(whole: BatchPlan, name: str, graded: list[Example], training: lis
         sample=len(graded),  # a sample records the length of its prompts, which a projection of the cost needs
         **whole.request.given(_INHERITED),
     )
-    supplied = Supplied(rows=InputRows(_ExampleRows(name, graded)), registry=whole.registry, revisions=whole.revisions)
+    rows = InputRows(_ExampleRows(name, graded))
+    rows.earlier_rules = whole.file.earlier_rules
+    supplied = Supplied(rows=rows, registry=whole.registry, revisions=whole.revisions)
     plan = prepare(request, whole.folder, lambda _: None, lambda _: None, supplied=supplied)
 
     def key_under(run_key: str) -> str:

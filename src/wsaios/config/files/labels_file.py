@@ -53,7 +53,7 @@ def read_labels_file(name: str, folder: Path) -> LabelsFile:
     lines = [line for line in lines if line.strip(" \t,;\xa0") and not line.startswith(("# ", "```"))]
     try:
         within_size(name, (("", None) for _ in lines))
-        file = _labels_in(name, *_rows_and_cells(name, lines))
+        file = _labels_in(name, lines)
     except InvalidInput as error:
         raise InputError(name, "", error.reason) from None
     except csv.Error as error:
@@ -89,20 +89,30 @@ def _rows_and_cells(name: str, lines: list[str]) -> tuple[list[list[str]], list[
     return _text_rows(lines), [[cell.strip(' "') for cell in line.split("\t")] for line in lines]
 
 
-def _labels_in(name: str, rows: list[list[str]], cells: list[list[str]]) -> LabelsFile:
+def _labels_in(name: str, lines: list[str]) -> LabelsFile:
+    rows, cells = _rows_and_cells(name, lines)
     by_first_column = [(label, ", ".join(filter(None, rest))) for label, *rest in rows]
     codebook = codebook_header(cells)
     # Release 0.15.0 knew a header only in the first row, or by the column `description`.
     earlier = _if_valid(name, by_first_column[1:] if codebook == 0 else by_first_column)
     if (header := named_columns(rows, is_table=rows is cells)) is not None:
         labels = _checked(name, [header.label_in(row) for row in rows[header.row + 1 :]])
-        is_changed = header.label and not header.has_description
-        return LabelsFile(labels, (header.note(),), earlier=earlier if is_changed else None)
+        if len(header.cells) == 1 and rows is cells:  # it ended these labels at a separator
+            earlier = _first_cells(name, lines[1:])
+        elif header.has_description or not header.label:
+            earlier = None
+        return LabelsFile(labels, (header.note(),), earlier=None if earlier == labels else earlier)
     if codebook is None:
         return LabelsFile(_checked(name, by_first_column), (doubtful_header_note(cells),))
     labels = _checked(name, by_first_column[codebook + 1 :])
     note = codebook_note(cells, codebook)
     return LabelsFile(labels, (note,), _if_valid(name, by_first_column), earlier if codebook else None)
+
+
+def _first_cells(name: str, lines: list[str]) -> dict[str, str] | None:
+    with suppress(csv.Error):
+        return _if_valid(name, [(row[0], "") for row in _table_rows(lines, None)])
+    return None
 
 
 def _if_valid(name: str, pairs: list[tuple[str, str]]) -> dict[str, str] | None:

@@ -114,8 +114,10 @@ class _InputKeys(TypedDict, total=False):
     """The digest of the input's content."""
     reading: dict[str, Any]
     """The options with which the input was read."""
+    encodings: list[str]
+    """The encodings that were guessed for its files."""
     input_rules: int
-    """The revision of the rules by which it was read. Releases up to 0.15.0 recorded none."""
+    """The revision of the rules by which the input was read. Releases up to 0.15.0 recorded none."""
     wanted: list[str]
     """The columns that were looked for in the input."""
     map: dict[str, str]

@@ -8,11 +8,11 @@ from typing import Final
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import option
+from wsaios.tables.detection import SUFFIXES
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import names_of
 from wsaios.tables.input_file import STANDARD_INPUT
 from wsaios.tables.source import InputTable, Source
-from wsaios.tables.table import SUFFIXES
 
 _ADVICE: Final = "to send the whole file as one text, add " + option("format", "documents")
 

@@ -302,7 +302,7 @@ def request_of(options: Mapping[str, Any], folder: Path) -> BatchRequest:
     if request.ask_again:
         request = msgspec.structs.replace(request, retry_failed=True)
     if options.get("examples") is not None:
-        request = _with_examples_and_their_labels(request, options["examples"])
+        request = _with_examples_or_refusal(request, options["examples"])
     elif unused := request.given(("examples_column", "folds")):
         raise no_effect(min(unused), "applies only with " + option("examples"))
     return _with_attached_scans(request) if request.attach_scans else request
@@ -322,6 +322,17 @@ def _with_attached_scans(request: BatchRequest) -> BatchRequest:
     return msgspec.structs.replace(request, attach=(PATH_COLUMN,))
 
 
+def _with_examples_or_refusal(request: BatchRequest, given: Source | Named) -> BatchRequest:
+    """Return the request with its examples. If only the earlier rules accept them, the planner refuses it later."""
+    try:
+        return _with_examples_and_their_labels(request, given)
+    except InvalidInput as refusal:
+        with suppress(InvalidInput):  # then no batch has them
+            earlier = msgspec.structs.replace(request, **request.earlier_options)
+            return msgspec.structs.replace(_with_examples(earlier, given, earlier_rules=True), example_refusal=refusal)
+        raise
+
+
 def _with_examples_and_their_labels(request: BatchRequest, given: Source | Named) -> BatchRequest:
     """Return `_with_examples`. If an example has the label that was taken for the file's header, it is no header."""
     try:
@@ -337,7 +348,7 @@ def _with_examples_and_their_labels(request: BatchRequest, given: Source | Named
         raise
 
 
-def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest:
+def _with_examples(request: BatchRequest, given: Source | Named, *, earlier_rules: bool = False) -> BatchRequest:
     """Return the request with the examples of a table and, unless it has labels, with theirs."""
     if request.model is None:
         raise no_effect("examples", "applies only with " + option("model"))
@@ -354,18 +365,20 @@ def _with_examples(request: BatchRequest, given: Source | Named) -> BatchRequest
     source = given if isinstance(given, Source) else open_source(given, reading)
     label_column = LABEL_COLUMN if request.examples_column is None else request.examples_column
 
-    def read() -> tuple[ExampleTable, dict[str, Any]]:
-        table = ExampleTable(source, reading, label_column, request, request.mapping)
+    def read(*, earlier_rules: bool) -> tuple[ExampleTable, dict[str, Any]]:
+        source.earlier_rules = earlier_rules
+        try:
+            table = ExampleTable(source, reading, label_column, request, request.mapping)
+        finally:
+            source.earlier_rules = False
         examples = check_examples(option("examples"), table.examples())
         labels = labels_for_examples(request.given(OPTIONS) | {"examples": examples})
         return table, {"examples": examples, "labels": labels, "example_numbers": table.numbers}
 
-    table, options = read()
+    table, options = read(earlier_rules=earlier_rules)
     if table.is_changed:
-        source.earlier_rules = True
         with suppress(InvalidInput):  # then no batch has them
-            options["earlier_options"] = read()[1] | request.earlier_options
-        source.earlier_rules = False
+            options["earlier_options"] = read(earlier_rules=True)[1] | request.earlier_options
     if not is_input:
         options["example_refusal"] = table.refusal
     notes = tuple(table.notes) if own_files else ()
