@@ -84,9 +84,9 @@ def test_a_ledger_gives_the_same_lists_and_totals_before_it_has_the_indexes(last
         owner = LedgerOwner(lasting())
         tasks = _fill(owner, random)
         owner.ledger.close()
-    reads = lasting().reads()
-    _check_lists(reads, tasks, random, 10)
-    before = reads.tenant_totals("a", False)
+        reads = lasting().reads()
+        _check_lists(reads, tasks, random, 10)
+        before = reads.tenant_totals("a", False)
     assert before.size_bytes > 0
     LedgerOwner(lasting())
     _check_lists(reads, tasks, random, 10)

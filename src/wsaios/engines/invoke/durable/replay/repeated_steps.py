@@ -12,7 +12,7 @@ def changed_loop(step: str, problem: str) -> InvalidInput:
     """Return the error for a step of a loop that differs from an earlier start, with the ways to continue."""
     reason = (
         f"the step {step!r} {problem}. Get the items and other changing values in a step. To continue this task, pass "
-        f"the earlier arguments and replay it, or replay it with `--from` and {step!r}, which runs that step and the "
+        f"the earlier arguments and replay it, or replay it from the step {step!r}, which runs that step and the "
         "later ones again. Name each step after its item only in a new handler, because a renamed step runs again"
     )
     return InvalidInput("name", reason)
