@@ -53,6 +53,7 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
     for name, words in {
         "Tasks": "No tasks yet",
         "Batches": "No batches yet",
+        "Chats": "No chats yet",
         "Schedules": "No schedules yet",
         "Workflows": "No workflows yet",
         "Workflow runs": "No workflow runs yet",

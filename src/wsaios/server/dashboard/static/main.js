@@ -12,6 +12,7 @@ import { alertList, watchAlerts } from "./pages/alerts.js";
 import { approvalsPage } from "./pages/approvals.js";
 import { batchPage } from "./pages/batch/page.js";
 import { batchList } from "./pages/batches.js";
+import { chatList, chatPage } from "./pages/chats.js";
 import { goalList, goalPage } from "./pages/goals.js";
 import { overviewPage } from "./pages/overview.js";
 import { limitList, modelList, usagePage, workerList } from "./pages/resources.js";
@@ -37,6 +38,7 @@ const groups = () => [
     t("Applications"),
     [
       { path: "tasks", title: t("Tasks"), list: taskList, one: taskPage },
+      { path: "chats", title: t("Chats"), list: chatList, one: chatPage },
       { path: "schedules", title: t("Schedules"), list: scheduleList },
       { path: "workflows", title: t("Workflows"), list: workflowList, one: workflowPage },
       { path: "runs", title: t("Workflow runs"), list: runList, one: runPage },

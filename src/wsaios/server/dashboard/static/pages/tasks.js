@@ -25,6 +25,7 @@ import {
   table,
 } from "../lib/widgets.js";
 import { hasParts } from "./batch/parts.js";
+import { chatLink } from "./chats.js";
 import { cleanUpList } from "./clean_ups.js";
 import { argumentsCard, cleanUpCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 import { replayButton } from "./task_replay.js";
@@ -124,6 +125,7 @@ const taskFacts = (task, batch) =>
     [t("Tenant"), task.tenant],
     [t("Priority"), task.priority],
     [t("Attempts"), task.attempt || null],
+    [t("Chat"), chatLink(task.chat, task.tenant)],
     [t("Parent"), workLink(task.parent)],
     [t("Undoes"), workLink(task.cleans_up)],
     [t("Batch"), link("batches", task.batch)],

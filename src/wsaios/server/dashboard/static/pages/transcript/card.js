@@ -1,6 +1,6 @@
 // What a durable function did: its conversation beside a timeline, or its raw steps.
 import { items } from "../../lib/api.js";
-import { h, update } from "../../lib/dom.js";
+import { arrange, h, update } from "../../lib/dom.js";
 import { duration, moment, number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { busy, note } from "../../lib/widgets.js";
@@ -9,17 +9,6 @@ import { costOf, entryView } from "./entries.js";
 import { ToolHistory } from "./messages.js";
 import { transcriptReader } from "./reader.js";
 import { placeBars, timelineRow } from "./timeline.js";
-
-/** Give `parent` these children, without moving those that are in place. A move would cost them their focus. */
-function arrange(parent, children) {
-  const wanted = new Set(children);
-  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
-  let next = parent.firstElementChild;
-  for (const child of children) {
-    if (child === next) next = next.nextElementSibling;
-    else parent.insertBefore(child, next);
-  }
-}
 
 /**
  * Return the card of a task's transcript, a notice that leads to what waits for an answer, and `refresh`, which takes

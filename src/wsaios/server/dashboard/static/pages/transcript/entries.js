@@ -32,6 +32,13 @@ export const stateOf = (entry) => (entry.state === "waiting" && entry.child ? "r
 
 export const costOf = ({ usage }) => (usage && usage.calls > usage.unpriced ? cost(usage) : "");
 
+export const figuresView = (figures) =>
+  h(
+    "div",
+    { class: "entry-figures" },
+    figures.filter(Boolean).map((figure) => h("span", {}, figure)),
+  );
+
 function entryHeader(entry, status) {
   const { usage } = entry;
   const subject = entry.model ?? entry.handler;
@@ -52,11 +59,7 @@ function entryHeader(entry, status) {
     subject && subject !== entry.label.split("#")[0] && h("small", {}, subject),
     conversation && h("small", { class: "conversation-tag" }, conversation),
     status,
-    h(
-      "div",
-      { class: "entry-figures" },
-      figures.filter(Boolean).map((figure) => h("span", {}, figure)),
-    ),
+    figuresView(figures),
   );
 }
 
