@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Final, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.kernel.batches.answer_index import IndexEntry
 from wsaios.kernel.errors import LedgerBroken
@@ -315,6 +316,7 @@ def forget_shards(tables: Tables, unneeded: Callable[[Shard], bool], limit: int 
 
 def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | None) -> int:
     """Delete old runs, outcomes, idempotency keys, fact history, shards and batches, as `Ledger.prune` specifies."""
+    _extend_keys(tables, before_us)
     runs = _prune_runs(tables, before_us, limit)
     named = {row.task for row in tables.steps.values()}
     unfinished, shards = tables.unfinished(), tables.shards
@@ -350,6 +352,14 @@ def prune(tables: Tables, before_us: int, limit: int, held: Collection[int] | No
                 del tables.batches[batch.id]
         forget_shards(tables, lambda shard: shard.batch != 0 and shard.batch not in tables.batches)
     return removed
+
+
+def _extend_keys(tables: Tables, before_us: int) -> None:
+    window_us = int(IDEMPOTENCY_WINDOW_S * 1e6)
+    for pair, row in tables.keys.items():
+        work = tables.outcomes.get(row.task) or tables.runs.get(row.task)
+        if row.digest and work is not None and max(0, tables.clock_us - window_us) < work.ended_us < before_us:
+            tables.keys[pair] = replace(row, until_us=max(row.until_us, work.ended_us + window_us))
 
 
 def _prune_records(tables: Tables, limit: int) -> int:

@@ -228,3 +228,20 @@ def test_a_fact_is_read_with_its_current_value(owner: LedgerOwner) -> None:
     assert owner.ask(FactOf("workflow", "gone")).facts == []
     assert owner.ask(FactOf("state", "gone")).facts == [2]
     assert owner.ask(FactsOf("workflow")).facts == [{"a": [1, "\x00"]}]
+
+
+@pytest.mark.parametrize("kind", ["task", "run"])
+def test_an_idempotency_key_lasts_its_week_although_its_work_is_pruned_sooner(owner: LedgerOwner, kind: str) -> None:
+    week_us = int(IDEMPOTENCY_WINDOW_S * 1e6)
+    keys = [IdempotencyRow("t", "refund", 7, "digest", NOW_US + week_us)]
+    ended_us = owner.now_us = NOW_US + 3 * week_us
+    if kind == "task":
+        (waiting,) = owner.add(task(7), keys=keys)
+        owner.end(outcome(waiting, ended_us=ended_us))
+    else:
+        owner.write(definitions=[DEFINITION], runs=[run(7, RunState.SUCCEEDED, ended_us=ended_us)], keys=keys)
+    while owner.ledger.prune(ended_us + 1, 10):
+        pass
+    assert not (owner.ask(ById((7,))).outcomes or owner.ask(RunsById((7,))).runs)
+    assert owner.ask(IdempotencyOf((("t", "refund"),), ended_us + week_us - 1000)).keys
+    assert not owner.ask(IdempotencyOf((("t", "refund"),), ended_us + week_us + 1000)).keys

@@ -308,6 +308,19 @@ DELETE FROM shard WHERE id IN (
 -- Delete the empty shards of deleted batches, even if the scheduler holds them in memory.
 DELETE FROM shard WHERE tasks = 0 AND batch <> 0 AND NOT EXISTS (SELECT 1 FROM batch WHERE batch.id = shard.batch);
 
+-- name: keys_extend
+-- Give the keys of tasks and runs that may be pruned within 7 days of their end the time that they have left.
+-- Skips a key that an open transaction is reusing, as keys_forget does.
+-- Parameters: before_us, now_us
+UPDATE idempotency SET until_us = kept.until_us FROM (
+    SELECT tenant, key, ended_us + 604800000000 AS until_us FROM idempotency JOIN (
+        SELECT id, ended_us FROM outcome UNION ALL SELECT id, ended_us FROM run WHERE state >= 6 AND NOT going
+    ) AS work ON work.id = task
+    WHERE ended_us > :now_us::bigint - 604800000000 AND ended_us < :before_us::bigint
+        AND digest <> '' AND until_us < ended_us + 604800000000
+    FOR UPDATE OF idempotency SKIP LOCKED
+) AS kept WHERE idempotency.tenant = kept.tenant AND idempotency.key = kept.key;
+
 -- name: keys_forget
 -- Delete expired idempotency keys. Skips a key that an open transaction is reusing, because that transaction may stay
 -- open.
