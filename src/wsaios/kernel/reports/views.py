@@ -45,6 +45,8 @@ class Status(msgspec.Struct, frozen=True):
         unfinished_clean_up: For a cancelled durable function, why its steps may not have been undone.
         needs_attention: Whether it has failed or was lost, and no batch, run, parent, goal or schedule reports that.
         chat: The name of the chat that it is a turn of.
+        has_lost_child: Whether it is a function that has not succeeded, and has called an ``at_most_once`` task that
+            was lost. A replay may repeat that task, so replays of many tasks skip it.
     """
 
     id: str
@@ -78,6 +80,7 @@ class Status(msgspec.Struct, frozen=True):
     unfinished_clean_up: UnfinishedCleanUp | None = None
     needs_attention: bool = False
     chat: str | None = None
+    has_lost_child: bool = False
 
 
 class Why(msgspec.Struct, frozen=True):

@@ -80,7 +80,9 @@ async def test_a_function_whose_child_was_lost_is_replayed_only_by_its_id(url, w
     async with scheduler:
         with pytest.raises(TaskFailed):
             await scheduler.result(task.id, timeout_s=TIMEOUT_S)
+        assert (await task.status()).has_lost_child
         assert await scheduler.replay("all") == 0
         await scheduler.replay(task.id)
         await scheduler.result(task.id, timeout_s=TIMEOUT_S)
+        assert not (await task.status()).has_lost_child
     assert len(paid) == 2

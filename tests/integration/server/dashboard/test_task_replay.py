@@ -78,3 +78,24 @@ def test_the_list_and_the_replay_say_that_they_leave_out_model_calls(served, pag
     press(page, "Replay failed tasks")
     expect(page.get_by_role("dialog").locator("dd")).to_have_text(["1", "0", "0"])
     assert questions == [f"Failed tasks that match these filters: 1. Replay them?\n{hint}"]
+
+
+def test_a_function_whose_child_was_lost_is_skipped(served, page):
+    key = served.new_key(unique(), "operator")
+    http = served.client(key)
+    tasks = [failed_task(http), failed_task(http)]
+
+    def with_lost_child(route):
+        listed = route.fetch().json()
+        for task in listed["items"]:
+            task["has_lost_child"] |= task["id"] == tasks[0]
+        route.fulfill(json=listed)
+
+    page.route("**/api/v1/tasks?*order=oldest*", with_lost_child)
+    questions = []
+    page.on("dialog", lambda dialog: questions.append(dialog.message))
+    open_page(page, key, "#/tasks?handler=second_time")
+    press(page, "Replay failed tasks")
+    expect(page.get_by_role("dialog").locator("dd")).to_have_text(["1", "0", "0"])
+    assert "may have run already: 1." in questions[0]
+    assert states(http, tasks) == ["failed", "succeeded"]

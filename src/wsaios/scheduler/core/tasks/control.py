@@ -596,8 +596,12 @@ def may_replay(outcome: Outcome) -> bool:
 
 def may_repeat_lost(outcome: Outcome) -> bool:
     """Return whether a replay could repeat a lost task. Only a task that may run at most once gets lost."""
-    has_lost_child = outcome.state != State.SUCCEEDED and outcome.body.flags & Flag.LOST_CHILD
-    return outcome.state == State.LOST or bool(has_lost_child)
+    return outcome.state == State.LOST or has_lost_child(outcome)
+
+
+def has_lost_child(outcome: Outcome) -> bool:
+    """Return whether a function has not succeeded, and a task below it was lost."""
+    return outcome.state != State.SUCCEEDED and bool(outcome.body.flags & Flag.LOST_CHILD)
 
 
 def _parent_of(outcome: Outcome) -> int:

@@ -13,7 +13,7 @@ const FAILED_STATES = ["failed", "lost"];
 const PAGE_SIZE = 1000;
 const MAX_TASKS = 10_000;
 
-/** Say that a replay leaves out so many lost tasks. Only tasks that may run at most once get lost. */
+/** Say that a replay leaves out so many tasks that are lost, or functions that have called a lost one. */
 export const lostNote = (count) =>
   t("Lost tasks are skipped, because they may have run already: {0}. Replay each from its own page.", number(count));
 
@@ -24,7 +24,7 @@ async function matchingTasks(filters) {
   let cursor = null;
   do {
     const page = await get("/tasks", { ...filters, order: "oldest", cursor, limit: PAGE_SIZE });
-    const failed = page.items.filter((task) => task.state === "failed");
+    const failed = page.items.filter((task) => task.state === "failed" && !task.has_lost_child);
     ids.push(...failed.map((task) => task.id));
     lost += page.items.length - failed.length;
     cursor = page.next;
