@@ -94,6 +94,7 @@ class Terms(msgspec.Struct, omit_defaults=True):
             Only a cap that an earlier release stored can lack it.
         command: What the command that started it has asked for.
         unattended: A command or a trigger has started it, so its model steps wait out short outages.
+        by_tenant: A tenant's key, trigger or workflow has started it, so it gets only events that name that tenant.
     """
 
     max_cost: float | None = None
@@ -105,6 +106,7 @@ class Terms(msgspec.Struct, omit_defaults=True):
     needs_prices: bool = False
     command: CommandOptions | None = None
     unattended: bool = False
+    by_tenant: bool = False
 
     @property
     def takes_cap(self) -> bool:

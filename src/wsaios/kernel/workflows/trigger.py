@@ -241,7 +241,7 @@ class EmittedEvent(msgspec.Struct, frozen=True):
     """An emitted event; `heard` means that it was delivered to workflow steps but not yet to triggers.
 
     An event with a `tenant` reaches only that tenant's triggers and runs. One without reaches the triggers of the
-    default tenant, which include all local ones, and the runs whose definitions did not come from another tenant.
+    default tenant, which include all local ones, and the runs that no other tenant has defined or started.
     """
 
     id: int

@@ -16,7 +16,7 @@ from wsaios.kernel.errors import Forbidden, InvalidInput, UnknownWorkflow
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.kernel.reports.search_page import SearchPage, merge_pages
 from wsaios.kernel.reports.views import RunView
-from wsaios.kernel.tasks.task import MODEL
+from wsaios.kernel.tasks.task import DEFAULT_TENANT, MODEL
 from wsaios.kernel.workflows.rollout import Rollout
 from wsaios.kernel.workflows.run import Published
 from wsaios.scheduler import requests
@@ -30,7 +30,8 @@ _SMALL_BYTES: Final = 16 << 10
 async def start(caller: Caller, request: requests.RunStart) -> int:
     """Start a run for the caller's tenant, of a definition or of a workflow that it can see."""
     options = run_options(caller, continued(request.options))
-    checked = replace(request, options=options, token=caller.token(request.token))
+    by_tenant = caller.identity.tenant != DEFAULT_TENANT
+    checked = replace(request, options=options, token=caller.token(request.token), by_tenant=by_tenant)
     if request.definition:
         checked = replace(checked, definition=_restricted(caller, request.definition))
     else:

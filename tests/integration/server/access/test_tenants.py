@@ -266,3 +266,35 @@ async def test_the_owners_event_reaches_a_tenants_workflow_only_if_it_names_that
     assert await still_waiting() == list(runs)[2:4]
     with pytest.raises(errors.Forbidden):
         await getattr(service.a, verb)("paid", tenant="b")
+
+
+@pytest.mark.parametrize("way", ["by name", "trigger", "child of its own", "child of a shared one"])
+async def test_a_tenant_does_not_get_the_owners_event_by_starting_a_shared_workflow(url, way):
+    async def waiting_steps(service):
+        runs = await service.root.ask(requests.ListRuns([], 0, 10))
+        steps = [step for run in runs if run.workflow == "shared" for step in await service.root.run_steps(run.id)]
+        return [step for step in steps if step.state == "waiting"]
+
+    async with started(url) as service:
+        await service.root.publish(flow(wait_for={"event": "paid"}) | {"name": "shared"})
+        await service.root.publish(flow(workflow="shared") | {"name": "outer"})
+        if way == "trigger":
+            await service.a.triggers.on_event("start", workflow="shared", name="t")
+            await service.a.emit("start")
+        else:
+            starts = {"by name": "shared", "child of its own": flow(workflow="shared")}
+            await service.a.run(starts.get(way, "outer"))
+        await eventually(lambda: waiting_steps(service))
+        assert await service.scheduler.signal("paid", {"payer": "Globex"}) == 0
+    async with started(url) as service:
+        assert await service.scheduler.signal("paid", {"payer": "Globex"}) == 0
+        assert await service.scheduler.signal("paid", {"payer": "Ann"}, tenant="a") == 1
+
+
+async def test_the_owners_event_reaches_what_its_own_trigger_starts_for_a_tenant(service):
+    root = service.root
+    await root.publish(flow(wait_for={"event": "paid"}) | {"name": "shared"})
+    await root.publish(flow(workflow="shared") | {"name": "outer"})
+    await root.triggers.on_event("start", workflow="outer", name="t", tenant="a")
+    await root.emit("start")
+    await eventually(lambda: root.signal("paid"))

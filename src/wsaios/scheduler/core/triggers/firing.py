@@ -288,7 +288,7 @@ class Firing:
         name = trigger.spec.name
         budget = self._registry.budget(trigger)
         try:
-            started, fault = self._launcher.start(trigger.compiled.ready, occurrence, name, budget)
+            started, fault = self._launcher.start(trigger.compiled.ready, occurrence, trigger.spec, budget)
         except NoRoom as no_room:
             self._tasks_needed[name] = no_room.tasks
             self._postpone(trigger)

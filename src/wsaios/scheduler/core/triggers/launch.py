@@ -20,7 +20,7 @@ from wsaios.kernel.ports.ledger import Payload
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.task import DEFAULT_TENANT, Failure, NewTask
 from wsaios.kernel.workflows.run import NewRun
-from wsaios.kernel.workflows.trigger import Occurrence, StartBatch, StartTask, StartWorkflow
+from wsaios.kernel.workflows.trigger import Occurrence, StartBatch, StartTask, StartWorkflow, TriggerSpec
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.tasks.admission import Admission, begin_history, build_task
 from wsaios.scheduler.core.tasks.batches import Batches
@@ -47,7 +47,7 @@ class Launcher:
         return not isinstance(target.start, StartWorkflow) or self.plans.ready(target.start.workflow)
 
     def start(
-        self, target: PreparedTarget, occurrence: Occurrence, trigger_name: str, budget: Budget | None
+        self, target: PreparedTarget, occurrence: Occurrence, trigger: TriggerSpec, budget: Budget | None
     ) -> tuple[str, str]:
         """Start the target. Return its encoded id and an error message, which is empty on success.
 
@@ -58,8 +58,8 @@ class Launcher:
             NoRoom: the batch will fit once fewer of the tenant's tasks wait. Nothing was started.
         """
         if isinstance(target.start, StartWorkflow):
-            return self._start_run(target, target.start, occurrence, trigger_name, budget)
-        return self._submit_task_or_batch(target, target.start, occurrence, trigger_name, budget)
+            return self._start_run(target, target.start, occurrence, trigger, budget)
+        return self._submit_task_or_batch(target, target.start, occurrence, trigger.name, budget)
 
     def _submit_task_or_batch(
         self,
@@ -97,7 +97,7 @@ class Launcher:
         target: PreparedTarget,
         start: StartWorkflow,
         occurrence: Occurrence,
-        trigger_name: str,
+        trigger: TriggerSpec,
         budget: Budget | None,
     ) -> tuple[str, str]:
         """Start a run of a trigger's workflow. Returns as `start`."""
@@ -108,11 +108,12 @@ class Launcher:
         # If the input cannot be computed, this run without one is stored as failed.
         new = with_run_options(NewRun(compiled.plan, "{}"), start.options)
         try:
-            with_input = run_of(target, occurrence, trigger_name, compiled.plan, budget)
+            with_input = run_of(target, occurrence, trigger.name, compiled.plan, budget)
             self._charge_tenant(budget, with_input.tenant, 0, len(with_input.input), runs=1)
             new = with_input
             # A trigger's run is unattended, so its model steps wait for a short outage to end instead of failing.
             new.unattended = bool(compiled.outage_steps)
+            new.by_tenant = trigger.owner not in {"", DEFAULT_TENANT}
             run_id = self.runs.begin(check_run(new), f"trigger {occurrence.key}", compiled)
             fault = ""
         except (InvalidInput, ExpressionFailed, MissingExtra, QuotaExceeded) as error:

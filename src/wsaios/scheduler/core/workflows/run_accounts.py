@@ -44,9 +44,12 @@ class RunAccounts:
 
     def begin(self, run: int, new: NewRun) -> None:
         """Store the terms of a new run."""
-        if new.lineage is not None or new.max_cost is not None or new.command is not None or new.unattended:
+        has_options = new.max_cost is not None or new.command is not None or new.unattended
+        if has_options or new.lineage is not None or new.by_tenant:
             lineage = self._table.lineages.inherited(new.lineage or NO_LINEAGE)
-            self.by_run[run] = Terms(new.max_cost, lineage, command=new.command, unattended=new.unattended)
+            self.by_run[run] = Terms(
+                new.max_cost, lineage, command=new.command, unattended=new.unattended, by_tenant=new.by_tenant
+            )
             self.store(run)
             self._table.lineages.note_child(lineage)
         if new.command is not None and new.command.followed:
@@ -61,6 +64,11 @@ class RunAccounts:
         """Return whether a run's model steps wait out short outages."""
         terms = self.by_run.get(run)
         return terms is not None and terms.unattended
+
+    def is_started_by_tenant(self, run: int) -> bool:
+        """Return whether a tenant's key, trigger or workflow has started a run."""
+        terms = self.by_run.get(run)
+        return terms is not None and terms.by_tenant
 
     def stop_reusing(self, run: int) -> None:
         """Stop a run's steps from reusing the answers of earlier runs."""
