@@ -242,6 +242,7 @@ def test_an_idempotency_key_lasts_its_week_although_its_work_is_pruned_sooner(ow
         owner.write(definitions=[DEFINITION], runs=[run(7, RunState.SUCCEEDED, ended_us=ended_us)], keys=keys)
     while owner.ledger.prune(ended_us + 1, 10):
         pass
-    assert not (owner.ask(ById((7,))).outcomes or owner.ask(RunsById((7,))).runs)
+    assert not owner.ask(ById((7,))).outcomes
+    assert not owner.ask(RunsById((7,))).runs
     assert owner.ask(IdempotencyOf((("t", "refund"),), ended_us + week_us - 1000)).keys
     assert not owner.ask(IdempotencyOf((("t", "refund"),), ended_us + week_us + 1000)).keys
