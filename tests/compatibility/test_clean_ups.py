@@ -1,6 +1,11 @@
-"""Durable functions are cancelled on workers and schedulers one release apart. It needs the history in Git."""
+"""Durable functions are cancelled across an upgrade, and on workers one release apart. It needs the history in Git."""
 
+import json
+import os
 import secrets
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -11,8 +16,9 @@ from tests.integration.engines.durable.helpers import assert_nothing_follows, ha
 from tests.polling import eventually
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
-from wsaios import AsyncClient
+from wsaios import AsyncClient, Context, Scheduler, Task
 from wsaios.kernel.errors import TaskFailed
+from wsaios.kernel.ids import decode
 
 pytestmark = pytest.mark.slow
 BOOKINGS = """
@@ -91,3 +97,54 @@ async def test_a_new_worker_cleans_up_on_the_spot_and_fails_the_clean_up_tasks_o
                 await (await client.submit("bookings:undoable")).result(50)
             assert [record.task for record in await eventually(client.unfinished_clean_ups)] == [waiting.id]
     assert cluster.calls() == ["hold", "free", "hold"]
+
+
+@pytest.fixture(params=["sqlite", "postgres"])
+def old_bookings(request, tmp_path, previous):
+    """The URL of a ledger that clean_ups_workload.py has written, and the ids of its bookings by seat."""
+    is_sqlite = request.param == "sqlite"
+    url = f"sqlite:///{tmp_path}/work.db" if is_sqlite else request.getfixturevalue("postgres").fresh()
+    command = [sys.executable, Path(__file__).with_name("clean_ups_workload.py"), url]
+    done = subprocess.run(command, env=os.environ | previous, capture_output=True, text=True, timeout=100, check=False)
+    assert done.returncode == 0, done.stderr
+    return url, json.loads(done.stdout)
+
+
+async def test_an_upgrade_never_runs_a_clean_up_task_and_gives_a_waiting_task_its_undo(old_bookings, capfd):
+    url, bookings = old_bookings
+    scheduler = Scheduler(url)
+    starts = []
+    freed = []
+
+    @scheduler.handler()
+    async def free(seat: str):
+        freed.append(seat)
+
+    @scheduler.handler()
+    async def book(context: Context, seat: str):
+        starts.append(seat)
+        async with context.on_cancel("undo", free, {"seat": seat}):
+            await context.step("hold", pytest.fail)
+            await context.wait_for("paid")
+            await context.wait_for("flown")
+
+    async with scheduler:
+        await scheduler.resume("all")
+        records = await eventually(scheduler.unfinished_clean_ups, lambda records: len(records) == 3)
+        kinds = {bookings["failed"]: "failed", bookings["retrying"]: "not_run", bookings["ready"]: "not_run"}
+        assert {record.task: record.kind for record in records} == kinds
+        for record in records:
+            assert (await scheduler.status(record.clean_up_task)).state == "failed"
+            await scheduler.replay(record.clean_up_task)
+            with pytest.raises(TaskFailed, match="no longer replayed"):
+                await scheduler.result(record.clean_up_task, timeout_s=50)
+        assert await scheduler.unfinished_clean_ups() == records
+
+        waiting = Task(scheduler, decode(bookings["waiting"]))
+        await waiting.signal("paid")
+        await has_step(waiting, "flown", "waiting")
+        await waiting.cancel()
+        await has_step(waiting, "undo")
+    assert (set(starts), freed) == ({"waiting"}, ["waiting"])
+    [line] = (line for line in capfd.readouterr().err.splitlines() if "unfinished clean-up tasks" in line)
+    assert "tasks=2" in line
