@@ -395,6 +395,14 @@ def parent_of(meta: Meta) -> ParentStep | None:
         return None
 
 
+def kept_key(work: int, parent: int) -> str:
+    """Return the key in `KEPT` that protects some work from pruning for as long as the task `parent` exists.
+
+    A cancelled task protects itself until its undos have been submitted.
+    """
+    return f"{prefix_of(work)}{parent}"
+
+
 def prefix_of(number: int) -> str:
     """Return how the keys of the records about a task, batch or run begin. They sort like the ids."""
     return f"{number:019d}/"

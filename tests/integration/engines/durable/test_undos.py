@@ -9,7 +9,8 @@ import pytest
 from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspended
 from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, run, twice
 from tests.polling import eventually
-from wsaios import Context, errors
+from wsaios import Context, Scheduler, Settings, errors
+from wsaios.scheduler.service.batches import batch_deletion
 
 
 @pytest.fixture
@@ -175,6 +176,73 @@ async def test_an_undo_waits_for_the_thread_that_does_the_work(scheduler, effect
         released.set()
     await has_step(task, "free")
     assert effects == ["begin", "hold", "free 7A"]
+
+
+@pytest.fixture
+async def slow_booking(url):
+    """A scheduler that keeps nothing. ``book`` holds its seat until the event is set, and ``trip`` calls it."""
+    scheduler = Scheduler(url, settings=Settings(retention_s=0, grace_s=0))
+    released = threading.Event()
+    effects = []
+
+    def hold():
+        effects.append("begin")
+        released.wait(LIMIT_S)
+
+    @scheduler.handler()
+    async def book(context: Context):
+        async with context.on_cancel("free", "free"):
+            await context.step("hold", hold)
+
+    @scheduler.handler()
+    async def trip(context: Context):
+        await context.call("leg", book)
+
+    scheduler.add_handler("free", lambda: effects.append("free"))
+    async with scheduler:
+        yield scheduler, released, effects
+        released.set()
+
+
+@pytest.mark.parametrize("handler", ["book", "trip"])
+async def test_a_cancelled_batch_is_deleted_only_once_its_undos_are_submitted(slow_booking, monkeypatch, handler):
+    scheduler, released, effects = slow_booking
+    batch = await scheduler.submit_many(handler, [{}])
+    await eventually(lambda: effects)
+    await batch.cancel()
+    await eventually(lambda: scheduler.tasks(["cancelled"], handler="book"))
+    with monkeypatch.context() as patch:
+        patch.setattr(batch_deletion, "_UNDOS_WAIT_S", 0.1)
+        with pytest.raises(errors.NotPossible, match="needed for the undos"):
+            await scheduler.delete_batch(batch.id)
+    released.set()
+    await scheduler.delete_batch(batch.id)
+    await eventually(lambda: effects == ["begin", "free"])
+
+
+@pytest.mark.parametrize("work", ["task", "child", "row", "run"])
+async def test_a_cancelled_task_is_pruned_only_once_its_undos_are_submitted(slow_booking, work):
+    scheduler, released, effects = slow_booking
+    pruning = scheduler._wiring.pruning  # noqa: SLF001  # its rounds come every ten minutes
+    if work == "run":
+        handle = await scheduler.run_workflow({"name": "trip", "steps": [{"id": "leg", "handler": "book"}]})
+    elif work == "row":
+        handle = await scheduler.submit_many("book", [{}])
+    else:
+        handle = await scheduler.submit("book" if work == "task" else "trip")
+    await eventually(lambda: effects)
+    await handle.cancel()
+    await eventually(lambda: scheduler.tasks(["cancelled"], handler="book"))
+    for _ in range(3):
+        await pruning.round(0)
+    released.set()
+    await eventually(lambda: effects == ["begin", "free"])
+
+    async def is_all_pruned():
+        await pruning.round(0)
+        return not await scheduler.tasks()
+
+    await eventually(is_all_pruned)
 
 
 async def test_a_replay_must_wait_for_the_undo_and_then_begin_at_its_block(scheduler, effects):

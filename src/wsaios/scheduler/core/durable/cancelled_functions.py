@@ -128,6 +128,8 @@ class CancelledFunctions:
         self._all[outcome.id] = self._queue_of(cancellation)[outcome.id] = cancellation
         self._below.update(lineage.above)
         self._names.add(encode(outcome.id))
+        if cancellation.has_undos:
+            self._undos.protect(outcome.id, cancellation.above)
         self._write(outcome.id)
 
     def is_open(self, task_id: int) -> bool:
@@ -201,6 +203,8 @@ class CancelledFunctions:
             if outcome is not None and outcome.fence == cancellation.fence and task_id not in self._table.tasks:
                 self._conclude(outcome, cancellation, steps_by_task.get(task_id))
             cancellation.is_concluded = True
+            if cancellation.has_undos:
+                self._undos.release(task_id, cancellation.above)
             self._table.order_queues.steps_closed(task_id)
             self._write(task_id)
 

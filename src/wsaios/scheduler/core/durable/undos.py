@@ -9,9 +9,9 @@ from typing import Final
 
 import msgspec
 
-from wsaios.kernel.costs.accounts import Lineage
-from wsaios.kernel.functions.durable import KEPT, Durable, StepRecord, prefix_of
-from wsaios.kernel.ids import encode
+from wsaios.kernel.costs.accounts import Lineage, kind_of
+from wsaios.kernel.functions.durable import KEPT, Durable, StepRecord, kept_key
+from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.kernel.tasks.order_keys import Behind
 from wsaios.kernel.tasks.task import NewTask, Outcome
@@ -42,6 +42,14 @@ class Undos:
         self._store = store
         self._admission = admission
 
+    def protect(self, task_id: int, above: tuple[str, ...]) -> None:
+        """Keep a cancelled task, and the batches and runs above it, from being deleted with its open undos."""
+        self._table.commit.records += [RecordChange(KEPT, key, b"") for key in _kept_keys(task_id, above)]
+
+    def release(self, task_id: int, above: tuple[str, ...]) -> None:
+        """Reverse `protect`."""
+        self._table.commit.records += [RecordChange(KEPT, key, None) for key in _kept_keys(task_id, above)]
+
     def submit(self, outcome: Outcome, above: tuple[str, ...], steps: Iterable[tuple[str, StepRecord]]) -> list[int]:
         """Submit the open undos among a cancelled task's steps, and return the ids of their tasks.
 
@@ -58,7 +66,7 @@ class Undos:
             call.order_key = order_key
             task = self._admission.accept_undo(call, Behind(outcome.id, place))
             task.body.durable = Durable(undoes=outcome.id)
-            self._table.commit.records.append(RecordChange(KEPT, f"{prefix_of(task.id)}{outcome.id}", b""))
+            self._table.commit.records.append(RecordChange(KEPT, kept_key(task.id, outcome.id), b""))
             step.state = "succeeded"
             step.ended_us = self._table.now_us
             step.child = task.id
@@ -66,6 +74,12 @@ class Undos:
             step.undo = b""
             self._store.put_step(outcome.id, key, step)
         return [step.child for _, step in undos]
+
+
+def _kept_keys(task_id: int, above: tuple[str, ...]) -> list[str]:
+    batches = [decode(name, "batch") for name in above if kind_of(name) == "batch"]
+    runs = [decode(name, "run") for name in above if kind_of(name) == "run"]
+    return [kept_key(work, task_id) for work in (task_id, *batches, *runs)]
 
 
 def _order_key(outcome: Outcome, count: int) -> str:

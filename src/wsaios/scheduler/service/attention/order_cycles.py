@@ -90,7 +90,7 @@ def _pages_of_entries(reads: Reads) -> Iterator[list[Record]]:
         RecordsBetween(QUEUES, low, _AFTER_ALL_QUEUES, _PAGE, descending=False, now_us=0)
     ).records:
         yield page
-        low = f"{page[-1].key}!"  # sorts before the entry of a clean-up
+        low = f"{page[-1].key}!"  # sorts before the entry of an undo
 
 
 def _awaits(reads: Reads, holder: int, task_id: int) -> bool:

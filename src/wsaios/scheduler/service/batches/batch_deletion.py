@@ -1,5 +1,6 @@
 """Delete a finished batch."""
 
+import asyncio
 from typing import Final
 
 from msgspec.structs import replace
@@ -7,7 +8,7 @@ from msgspec.structs import replace
 from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.erasure.owners import OWNERS, batch_link, owner_prefix
 from wsaios.kernel.errors import NotPossible, UnknownTask
-from wsaios.kernel.functions.durable import KEPT, prefix_of
+from wsaios.kernel.functions.durable import KEPT, kept_key, prefix_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.reports.views import BatchView
 from wsaios.kernel.storage.record import CACHED_BY_BATCH, MODEL_CACHE, RecordChange
@@ -17,6 +18,8 @@ from wsaios.scheduler.service.storage.records import RecordService
 
 _MAX_PARENTS: Final = 1000
 _PAGE: Final = 500
+_UNDOS_WAIT_S: Final = 10.0
+_POLL_S: Final = 0.05
 
 
 class BatchDeletion:
@@ -34,16 +37,16 @@ class BatchDeletion:
 
         Raises:
             UnknownBatch: no batch has this id.
-            NotPossible: the batch is unfinished, an unfinished durable function would read it again, or another batch
-                waits for the answers that a provider owes to it.
+            NotPossible: the batch is unfinished, an unfinished durable function would read it again, a cancelled
+                one has yet to submit its undos, or another batch waits for the answers that a provider owes to it.
         """
         assert self._pruning is not None
         view = await self._inspector.batch(batch_id)
         if view.parent is not None and kind_of(view.parent) == "run":
             raise NotPossible("delete", view.id, f"a step of {view.parent}", "it is pruned together with that run")
-        # A `KEPT` record's key has the batch, and then a task that protects it from pruning.
-        for record in await self._records.scan(KEPT, prefix_of(batch_id), "", _MAX_PARENTS, descending=False):
-            parent = int(record.key.partition("/")[2])
+        if view.finished:
+            await self._wait_for_undos(batch_id)
+        for parent in await self._protecting_tasks(batch_id):
             if await self._is_unfinished(parent):
                 state = f"a step of the durable function {encode(parent)}, which is unfinished"
                 raise NotPossible("delete", view.id, state, "wait for that task or cancel it first")
@@ -56,7 +59,8 @@ class BatchDeletion:
                 await self._delete_cached_answers(batch_id)
             else:
                 await self._transfer_cached_answers(view.tenant, batch_id, replaced_by)
-        if await self._pruning.delete_batch(batch_id):
+        # A batch that has finished only since those checks may have undos to submit.
+        if (view.finished or view.state == "aborted") and await self._pruning.delete_batch(batch_id):
             reason = self._pruning.not_erased
             return replace(view, meta={**view.meta, "not_erased": reason}) if reason else view
         # The batch is unfinished. Read it again, to say how far it has got.
@@ -65,6 +69,20 @@ class BatchDeletion:
             raise NotPossible("delete", view.id, "not completely uploaded", "try again later")
         state = f"unfinished ({view.done:,} of {view.rows:,} rows have finished)"
         raise NotPossible("delete", view.id, state, "wait for it or cancel it first")
+
+    async def _protecting_tasks(self, batch_id: int) -> list[int]:
+        records = await self._records.scan(KEPT, prefix_of(batch_id), "", _MAX_PARENTS, descending=False)
+        return [int(record.key.partition("/")[2]) for record in records]
+
+    async def _wait_for_undos(self, batch_id: int) -> None:
+        """Wait until the cancelled functions in and below a batch have submitted their undos."""
+        for _ in range(round(_UNDOS_WAIT_S / _POLL_S)):
+            own_keys = [kept_key(task, task) for task in await self._protecting_tasks(batch_id)]
+            if not own_keys or not await self._records.get(KEPT, own_keys):
+                return
+            await asyncio.sleep(_POLL_S)
+        state = "needed for the undos of cancelled functions that are still running"
+        raise NotPossible("delete", encode(batch_id, "batch"), state, "try again when they have ended")
 
     async def _delete_cached_answers(self, batch_id: int) -> None:
         prefix = f"{batch_id}/"
