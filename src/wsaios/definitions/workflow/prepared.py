@@ -10,9 +10,15 @@ from wsaios.definitions.workflow.address import UrlTemplate
 from wsaios.definitions.workflow.batches import PreparedBatch
 from wsaios.definitions.workflow.budget import Budget
 from wsaios.definitions.workflow.definition import Step, command_templates, handler_of
-from wsaios.definitions.workflow.inputs import ShownTexts
 from wsaios.definitions.workflow.null_texts import reporting_nulls
-from wsaios.definitions.workflow.row_columns import computed_columns, deciding_columns, input_of, is_blank_row
+from wsaios.definitions.workflow.number_formats import NumberFormats
+from wsaios.definitions.workflow.row_columns import (
+    computed_columns,
+    deciding_columns,
+    input_of,
+    is_blank_row,
+    listed_inputs,
+)
 from wsaios.definitions.workflow.shared_values import compile_for_elements
 from wsaios.definitions.workflow.template import Compile, Template, expressions_in, filled, prepared, written
 from wsaios.kernel.codec.json_value import JsonValue
@@ -78,23 +84,24 @@ class PreparedStep:
         self.reads = reads(self.expressions) if alone else self.argument_reads
         self.error_reads = _error_reads(self.expressions)
         self._input = input_of(step)
-        self._deciding_columns = [] if self._input is None else deciding_columns(step, language)
-        self._computed_columns = set() if self._input is None else computed_columns(step, language)
+        self._asks_about_elements = bool(step.foreach) and step.model is not None
+        self._listed_inputs = listed_inputs(step, language) if self._asks_about_elements else set()
+        self._deciding_columns = deciding_columns(step, language) if self._listed_inputs else []
+        self._computed_columns = computed_columns(step, language) if self._asks_about_elements else set()
 
     def with_number_formats(self, context: dict[str, Any]) -> dict[str, Any]:
         """Return an element's context with the texts that a model step's prompts get for its numbers, such as 7.5%."""
-        shown: ShownTexts = context[SHOWN]
-        rows = shown.get(self._input or "", ())
+        formats: NumberFormats = context[SHOWN]
         item = context["item"]
-        if self.step.model is None or context["index"] >= len(rows) or not isinstance(item, dict):
+        if not self._asks_about_elements or not isinstance(item, dict):
             return context
-        texts = rows[context["index"]]
+        texts = formats.of_equal_row(item) if self._input is None else formats.of_row(self._input, context["index"])
         inserted = {column: text for column, text in texts.items() if column not in self._computed_columns}
         return {**context, "item": item | inserted, _PLACEHOLDER_TEXTS: texts}
 
     def has_blank_row(self, context: Context, inputs: Collection[str]) -> bool:
         """Return whether the item is a row of one of these inputs, and has no text for the step's prompt."""
-        return self._input in inputs and is_blank_row(context["item"], self._deciding_columns)
+        return not self._listed_inputs.isdisjoint(inputs) and is_blank_row(context["item"], self._deciding_columns)
 
     def argument_paths(self) -> list[tuple[str, ...]]:
         """Return the paths of the values that its arguments and options read."""

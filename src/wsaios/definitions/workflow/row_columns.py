@@ -15,6 +15,12 @@ def input_of(step: Step) -> str | None:
     return name if root == "input" and name.isidentifier() else None
 
 
+def listed_inputs(step: Step, language: Expressions) -> set[str]:
+    """Return the inputs from which a step's own `foreach` takes its elements, as in ``input.NAME.filter(…)``."""
+    lists = language.list_sources(step.foreach).lists if step.foreach else ()
+    return {path[-1] for path in lists if path[:-1] == ("input",)}
+
+
 def template_of_step(step: Step) -> Template:
     """Return a step's prompt without its expressions."""
     prompt = step.batch_options.get("prompt")

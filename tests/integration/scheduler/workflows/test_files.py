@@ -389,6 +389,39 @@ def test_prompts_get_the_formats_although_others_get_the_numbers(service, step, 
     assert '{"inputs":1}' in printed
 
 
+@pytest.mark.parametrize("rows", ["input.tickets.filter(row, row.text < 0.1)", "steps.pick.result"])
+def test_rows_keep_their_formats_through_a_filter_or_a_function(service, rows):
+    Path("picking.py").write_text("def first(rows):\n    return rows[:1]\n")
+    pick = {"id": "pick", "handler": "picking:first", "args": {"rows": "${input.tickets}"}}
+    ask = ASK | {"foreach": rows, "prompt": "{text} ${item.margin}", "depends_on": ["pick"]}
+    define(pick, ask, output="${steps.ask.result}")
+    run(*save_rates())
+    assert service.prompts == ["7.5% 50%"]
+
+
+@pytest.mark.parametrize("options, asked", [((), ["on =x"]), (("--include", "blank"), ["on ", "on =x"])])
+def test_filtered_rows_lose_their_escapes_and_the_blank_ones_are_skipped(service, options, asked):
+    Path("tickets.csv").write_text("id,text\n1,late\n2,\n3,'=x\n", "utf-8-sig")
+    define(ASK | {"foreach": "input.tickets.filter(row, row.id != '1')"}, output="${steps.ask.result}")
+    run(*READ, *options)
+    assert sorted(service.prompts) == asked
+
+
+@pytest.mark.parametrize(
+    "step, remedy",
+    [
+        (ASK | {"prompt": None, "args": {"prompt": "on {text}"}}, "write ${item.text}"),
+        (ASK | {"foreach": "input.tickets.filter(row, true)", "prompt": "{id} {{text}}"}, "write {text}"),
+    ],
+)
+def test_a_column_in_braces_that_stay_text_is_refused_in_any_step_on_the_rows(service, step, remedy):
+    define(step)
+    assert remedy in run(*READ, status=2)
+    assert not service.prompts
+    run(*READ, "--literal-braces")
+    assert all(prompt.endswith("{text}") for prompt in service.prompts)
+
+
 def test_a_retry_on_the_latest_version_keeps_the_formats(service):
     define(ASK | {"prompt": "{text} ${item.margin / 'x'}"})
     failed = re.search(r"run_\w+", run(*save_rates(), status=1))[0]

@@ -41,6 +41,16 @@ def check_braces(
             raise _refusal(system_field, "{" + text + "}", "to insert the row's value, move it to the prompt")
 
 
+def check_argument_braces(argument: str, columns: Iterable[str], filled: Iterable[str], field: str) -> None:
+    """Raise `InvalidInput` for a column in braces in a workflow step's argument, where only expressions are filled."""
+    unfilled = set(map(folded, columns)).difference(map(folded, filled))
+    for text in _IN_BRACES.findall(argument):
+        if _names_one_of(text, unfilled):
+            name = text.strip()
+            expression = f"item.{name}" if name.isascii() and name.isidentifier() else f"item[{name!r}]"
+            raise _refusal(field, "{" + text + "}", "to insert the row's value, write ${" + expression + "}")
+
+
 def _refusal(field: str, written: str, remedy: str) -> InvalidInput:
     literal = "to send it as it is, add " + option("literal_braces", value=True)
     return InvalidInput(field, f"{written} would be sent as plain text; {remedy}; " + literal)

@@ -44,7 +44,8 @@ class SkipOptions:
         if BLANK not in {*self._kinds, *included}:
             return
         placeholders = list(dict.fromkeys(name for columns in inputs for name in columns.in_prompts))
-        if not placeholders:
+        has_effect = any(columns.is_asked for columns in inputs) if BLANK in included else placeholders
+        if not has_effect:
             reason = "blank needs a model step with `foreach: input.NAME` whose prompt names a column"
             raise no_effect("include" if BLANK in included else "skip", reason)
         for column in self._columns:

@@ -9,13 +9,14 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from wsaios.batches.plan.inputs.braces import check_braces
+from wsaios.batches.plan.inputs.braces import check_argument_braces, check_braces
 from wsaios.batches.rows.prompts import template_error
 from wsaios.batches.rows.typed_cells import TypedCells
 from wsaios.definitions.template import value_of
 from wsaios.definitions.workflow.definition import Definition, Step
 from wsaios.definitions.workflow.row_columns import (
     item_fields,
+    listed_inputs,
     placeholders_of,
     prompt_columns,
     template_of_step,
@@ -46,7 +47,9 @@ class ExpectedColumns:
         wanted: The columns that the reader looks for, the main one first.
         used: Those of them that prompts and arguments have.
         in_prompts: The placeholders of the model steps, and the fields of `item` that their prompts are made of.
-        beside_others: Those of them that share a prompt with others, in a step without a condition.
+        in_any_prompt: The same for all model steps with `foreach`, which a filter or a step may pass the rows to.
+        is_asked: Whether a model step takes its elements from the input, and its prompt names a column.
+        beside_others: Those of `in_prompts` that share a prompt with others, in a step without a condition.
         needed: The columns in which a row may need a value: arguments, ids, and declared columns that are no texts.
         has_numbers: Whether a column is declared as a number.
     """
@@ -65,7 +68,11 @@ class ExpectedColumns:
         asked = [(step, prompt_columns(step, language)) for step in steps if step.model is not None]
         self.in_prompts = _distinct(names for _, names in asked)
         self.beside_others = _distinct(names for step, names in asked if len(names) > 1 and not step.when)
-        self._asked = asked
+        model_steps = (step for step in definition.steps if step.foreach and step.model is not None)
+        all_asked = [(step, prompt_columns(step, language)) for step in model_steps]
+        self.in_any_prompt = _distinct(names for _, names in all_asked)
+        self._asked = [(step, names) for step, names in all_asked if name in listed_inputs(step, language)]
+        self.is_asked = any(names for _, names in self._asked)
         self.needed = (*fields, *ids, *typed)
         self.wanted = tuple(dict.fromkeys((*self.used, *self._types, *ids)))
         self.has_numbers = any({"integer", "number"} & set(kinds) for kinds in self._types.values())
@@ -99,6 +106,9 @@ class ExpectedColumns:
                 prompt_field=f"the prompt of step {step.id!r}",
                 system_field=f"the system message of step {step.id!r}",
             )
+            for name in ("prompt", "system"):
+                field = f"args.{name} of step {step.id!r}"
+                check_argument_braces(_literal_text(step.args.get(name)), columns, filled, field)
 
     def _check_prompts(self, row: Row, table: InputTable) -> None:
         for step_id, prompt in self._prompts.items():
