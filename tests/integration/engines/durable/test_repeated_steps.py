@@ -157,3 +157,23 @@ def test_a_fingerprint_ignores_the_order_of_keywords_and_sets_but_not_their_name
     assert fingerprint(to=1) != fingerprint(cc=1)
     # These numbers collide in a small set, so its order is that of their insertion.
     assert fingerprint(Mail(to=[0, 8])) == fingerprint(Mail(to=[8, 0])) != fingerprint(Mail(to=[8]))
+
+
+@pytest.mark.parametrize("form", ["step", "keyword"])
+async def test_an_argument_with_numbers_as_keys_is_compared(scheduler, form):
+    orders = [{1: "lamp"}, {2: "desk"}]
+
+    async def function(context):
+        for order in orders:
+            await FORMS[form](context, lambda person, key="": None, order)
+        orders[:] = [{3: "chair"}]
+
+    twice(scheduler, function)
+    with pytest.raises(TaskFailed, match="the step 'mail' shares its name"):
+        await run(scheduler, "twice")
+
+
+def test_the_order_of_numeric_keys_and_of_the_sets_under_them_is_ignored():
+    # 0 and 8 collide, so these sets keep the order in which they were built.
+    first = digests_of([{1: set(range(0, 9, 8)), 2: None}], {}, "task")
+    assert first == digests_of([{2: None, 1: set(range(8, -1, -8))}], {}, "task")

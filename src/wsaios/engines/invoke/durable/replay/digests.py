@@ -1,7 +1,7 @@
 """Hash the arguments of a step, so that a later start of the function can compare them. The hashes are stored."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from hashlib import blake2b
@@ -14,7 +14,7 @@ from uuid import UUID
 import msgspec
 
 from wsaios.engines.invoke.code.closures import closure_of
-from wsaios.engines.invoke.durable.replay.set_order import with_sorted_sets
+from wsaios.engines.invoke.durable.replay.set_order import canonical_json, with_sorted_sets
 from wsaios.kernel.codec.library_values import is_pydantic_model, to_builtin
 from wsaios.kernel.codec.records import fields_of
 
@@ -29,6 +29,12 @@ def _stand_in(value: object) -> object:
 
 
 _encode: Final = msgspec.json.Encoder(enc_hook=_stand_in, order="deterministic").encode
+_encode_unordered: Final = msgspec.json.Encoder(enc_hook=_stand_in).encode
+
+
+def _encode_any_keys(value: object) -> bytes:
+    """Like `_encode`, which refuses a dict whose keys are not text."""
+    return canonical_json(with_sorted_sets(msgspec.json.decode(_encode_unordered(value)), value))
 
 
 class Digests(NamedTuple):
@@ -50,8 +56,14 @@ def digests_of(
     by_position = [_encoded(value, task_id) for value in positional]
     by_name = {name: _encoded(value, task_id) for name, value in named.items()}
     implicit = [_encoded(value, task_id) for value in bound]
-    labelled = [_encode(name) + by_name[name] for name in sorted(by_name)]
-    return Digests(_hash([*implicit, *by_position, *by_name.values()]), _hash([*by_position, *labelled]))
+
+    def in_full(data: bytes, value: object) -> bytes:
+        # Stored hashes of `arguments` leave out what `_encode` refuses, so only the fingerprint can cover it.
+        return data or _encoded(value, task_id, _encode_any_keys)
+
+    labelled = [_encode(name) + in_full(by_name[name], named[name]) for name in sorted(named)]
+    fingerprint = _hash([*map(in_full, by_position, positional), *labelled])
+    return Digests(_hash([*implicit, *by_position, *by_name.values()]), fingerprint)
 
 
 def digests_of_step(function: object, args: Sequence[object], kwargs: Mapping[str, object], task_id: str) -> Digests:
@@ -63,10 +75,10 @@ def digests_of_step(function: object, args: Sequence[object], kwargs: Mapping[st
     return Digests(digests.arguments, explicit.fingerprint)
 
 
-def _encoded(value: object, task_id: str) -> bytes:
+def _encoded(value: object, task_id: str, encode: Callable[[object], bytes] = _encode) -> bytes:
     """Return an argument as JSON, without the task's idempotency keys, because those do not move with an item."""
     try:
-        data = _encode(value)
+        data = encode(value)
     except Exception:  # noqa: BLE001  # arguments need not be JSON
         return b""
     # Most arguments hold no key, and then the pattern need not be compiled.

@@ -18,6 +18,9 @@ def with_sorted_sets(plain: object, source: object) -> object:
     if ROOT in _field_names(source):
         source = _field(source, ROOT)
     if isinstance(plain, dict):
+        if isinstance(source, Mapping) and len(source) == len(plain) and source.keys() != plain.keys():
+            # JSON has turned the keys into text.
+            source = dict(zip(plain, source.values(), strict=True))
         return {key: with_sorted_sets(item, _field(source, key)) for key, item in plain.items()}
     if not isinstance(source, list | tuple | set | frozenset) or len(source) != len(plain):
         return plain
