@@ -1,6 +1,9 @@
 """An approval covers what the person saw, also if the code or the data changes while the task waits."""
 
 import asyncio
+import json
+import pprint
+from functools import partial
 from itertools import count
 from typing import Any
 
@@ -175,6 +178,19 @@ async def test_a_rejection_is_false_and_can_be_passed_on(scheduler, caplog, data
 
     assert await task.result(LIMIT_S) == returned
     assert not caplog.text
+
+
+@pytest.mark.parametrize("write", [partial(json.dumps, indent=2), pprint.pformat], ids=["json", "pprint"])
+async def test_a_rejection_is_written_with_its_fields(scheduler, write):
+    async def ask(context: Context):
+        return write({"answer": await context.wait_for("approval")})
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    data = {"approved": False, "reason": "fraud"}
+    await task.signal("approval", data)
+
+    assert await task.result(LIMIT_S) == write({"answer": data})
 
 
 async def test_show_may_have_a_mebibyte(scheduler):

@@ -3,7 +3,7 @@
 import pytest
 from pydantic import BaseModel, SecretBytes, SecretStr, field_serializer
 
-from wsaios import Scheduler, errors
+from wsaios import Context, Scheduler, errors
 
 HORSE = SecretStr("horse")
 
@@ -76,3 +76,15 @@ async def test_a_secret_that_was_not_masked_can_be_read(scheduler, account, pass
         return account.password.get_secret_value()
 
     assert await (await scheduler.submit("create", {"account": account})).result(30) == password
+
+
+async def test_reading_the_masked_secret_of_an_event_fails_the_task_without_a_retry(scheduler):
+    @scheduler.handler(max_attempts=3)
+    async def create(context: Context):
+        return (await context.wait_for("login", result_type=Account)).password.get_secret_value()
+
+    task = await scheduler.submit("create")
+    await task.signal("login", Account(password=HORSE))
+    with pytest.raises(errors.TaskFailed, match=r"the secret login\.password was masked"):
+        await task.result(30)
+    assert (await task.status()).attempt == 1

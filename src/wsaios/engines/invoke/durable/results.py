@@ -1,5 +1,6 @@
 """Store the result of a step as JSON, and give it back with the type that its function declares."""
 
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache, partial
@@ -9,8 +10,9 @@ import msgspec
 
 from wsaios.engines.invoke.durable.unset_fields import now_set, unset_in, unset_in_hint, warn_of_set_fields
 from wsaios.engines.invoke.signatures.annotations import return_type
+from wsaios.engines.invoke.signatures.masked_secrets import guard_secrets
 from wsaios.kernel.codec.changes import changes_in
-from wsaios.kernel.codec.hints import decode_value_hints, encode_value_hints
+from wsaios.kernel.codec.hints import decode_value_hints, encode_value_hints, has_secret
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.codec.restoring import restored
 from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type, members
@@ -22,7 +24,8 @@ class Rejection(dict[str, Any]):
     """The data of an event whose ``approved`` is false. Unlike a plain dict, it doesn't pass ``if answer:``."""
 
     def __bool__(self) -> bool:
-        return False
+        # These modules test whether a dict is empty by its truth, and would write a rejection as ``{}``.
+        return sys._getframe(1).f_globals.get("__name__") in {"json.encoder", "pprint"}  # noqa: SLF001  # documented
 
 
 def put_result(step: StepRecord, function: Callable[..., Any], value: object, writer: JsonWriter) -> None:
@@ -86,6 +89,8 @@ def data_of(event: str, step: StepRecord, kind: Any) -> Any:
         hint = decode_value_hints(step.hints)
         value = restored(value, plain, members(kind), hint)
         warn_of_set_fields(f"the event {event!r}", now_set(unset_in_hint(hint, plain), value))
+        if has_secret(step.hints):
+            guard_secrets(value, event)
     return Rejection(value) if approved is False and type(value) is dict else value
 
 

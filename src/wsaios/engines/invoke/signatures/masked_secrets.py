@@ -45,6 +45,6 @@ def _read_masked(place: str, mask: str | bytes) -> str | bytes:
     if caller.f_globals.get("__name__", "").startswith("pydantic.") and caller.f_code.co_name != "__eq__":
         return mask
     raise _MaskedSecret(
-        f"the secret {place} was masked when the task was stored, so its value is lost; pass the secret's name, and "
+        f"the secret {place} was masked when it was stored, so its value is lost; pass the secret's name, and "
         "read it inside the handler"
     )
