@@ -9,8 +9,9 @@ from tests.integration.scheduler.accounts.conftest import PRICE, asking, questio
 from tests.integration.scheduler.accounts.handlers import WAYS, start
 from tests.polling import eventually
 from wsaios import AsyncClient, Client, Context, Scheduler, Settings, errors
-from wsaios.kernel.costs.accounts import ACCOUNTS
+from wsaios.kernel.costs.accounts import ACCOUNTS, Terms
 from wsaios.kernel.costs.usage import Cap
+from wsaios.scheduler.core.state import lineages
 from wsaios.scheduler.requests import ScanRecords
 from wsaios.scheduler.service.accounts import AccountReader
 from wsaios.sdk.embedded.scheduler import view_of
@@ -126,6 +127,16 @@ async def test_a_run_with_a_cap_calls_no_model_without_a_price(scheduler, servic
     with pytest.raises(errors.RunFailed, match="model/unpriced has no price"):
         await run.result(LIMIT_S)
     assert not service.requests
+
+
+async def test_a_cap_that_was_stored_without_needing_prices_keeps_its_terms(scheduler, service, monkeypatch):
+    @scheduler.handler()
+    async def asks(context: Context):
+        return await context.call("ask", "model/unpriced", {"prompt": "hello"})
+
+    monkeypatch.setattr(lineages, "Terms", lambda max_cost, **_: Terms(max_cost))
+    scheduler.add_model("unpriced", base_url=service.url)
+    assert await (await scheduler.submit("asks", max_cost=5)).result(LIMIT_S) == "HELLO"
 
 
 async def test_a_cap_on_tokens_needs_no_price(scheduler, service):

@@ -23,7 +23,7 @@ def caller_with(parents, batch):
         work = encode(number, kind)
         if work not in parents:
             raise UnknownRun(work)
-        return SimpleNamespace(parent=parents[work], batch=batch if work == TASK else None)
+        return SimpleNamespace(parent=parents[work], batch=batch if work == TASK else None, chat=None)
 
     return SimpleNamespace(status=status)
 

@@ -10,7 +10,7 @@ from wsaios.config.sections.prices import Price
 from wsaios.kernel.costs.usage import DAY_US, NOTHING, Cap, Spend
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
 from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported, SetQuotas
-from wsaios.kernel.tasks.task import HandlerSpec, NewTask
+from wsaios.kernel.tasks.task import HandlerSpec, NewTask, Stage
 from wsaios.scheduler.core.dispatch.spending.cap_account import FIRST_CALLS
 from wsaios.scheduler.core.dispatch.spending.caps import SILENT_ROWS
 
@@ -338,3 +338,31 @@ def test_a_fallback_needs_a_price_under_a_quota(unpriced, state):
     submit_calls(job, 1)
     job.pay()
     assert job.ended == {state: 1}
+
+
+def test_a_used_up_quota_holds_no_handler_without_usage_after_a_restart():
+    job = Paying(0, handler="ask")
+    job.ledger.tables.facts["other_component", "ask"] = "true", job.now_us
+    job.restart()
+    job.step(SetQuotas({"*": Cap(0)}))
+    submit_calls(job, 20, "acme", "ask")
+    assert len(job.works) == 20
+
+
+def test_free_calls_before_a_handlers_first_usage_do_not_lower_its_average():
+    job = Paying(0, handler="ask")
+    job.step(SetQuotas({"*": Cap(1000)}))
+    submit_calls(job, 100, "acme", "ask")
+    job.pay(lambda: 0)
+    submit_calls(job, 1, "acme", "ask")
+    job.pay()
+    submit_calls(job, 100, "acme", "ask")
+    job.pay()
+    assert job.bill.tokens == 1000
+
+
+def test_a_free_stage_of_a_capped_batch_runs_more_rows_at_once():
+    job = Paying(0, handler="ask")
+    job.add(100, NewTask("ask", b"", then=(Stage(MODEL),)), token_budget=1000)
+    job.pay(lambda: 0)
+    assert job.peak > FIRST_CALLS

@@ -169,3 +169,9 @@ def test_a_row_of_a_batch_is_measured_by_its_prompt_and_not_by_its_unused_column
     job.ask(lambda token: SealBatch(token, batch))
     job.pay()
     assert 50_000 <= job.tokens < 70_000
+
+
+def test_the_arguments_of_other_handlers_are_not_measured():
+    job = Job(20, timeout_s=None, token_budget=1000)
+    assert job.works
+    assert not job.core.cycle.caps._input_sizes._sizes  # noqa: SLF001  # nothing else shows the needless reads
