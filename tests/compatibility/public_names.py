@@ -31,6 +31,7 @@ DOCUMENTED = (
     "sdk.pydantic_ai.Durability",
     "sdk.pydantic_ai.ScheduledModel",
     "sdk.pydantic_ai.durable",
+    "sdk.pydantic_ai.history",
     "search.standalone.Search",
     "server.app.Server",
     "testing.AppClient",

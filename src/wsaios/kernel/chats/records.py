@@ -53,13 +53,13 @@ def turn_prefix(tenant: str, chat: str, task: int) -> str:
     return chat_prefix(tenant, chat) + prefix_of(task)
 
 
-def call_part(step: str, succeeded_in: int = 0) -> str:
+def call_part(name: str, succeeded_in: int = 0) -> str:
     """Return how the key of a call ends.
 
     A call that has succeeded moves to a key with the fence of its attempt. If a replay runs the tool again, the chat
     therefore shows both effects.
     """
-    return f"{_CALL}{blake2b(step.encode(), digest_size=12).hexdigest()}.{succeeded_in}"
+    return f"{_CALL}{blake2b(name.encode(), digest_size=12).hexdigest()}.{succeeded_in}"
 
 
 def order_key_of(chat: str) -> str:

@@ -59,7 +59,7 @@ class ToolCall(msgspec.Struct, frozen=True):
     """A call of a marked tool in a chat.
 
     Attributes:
-        step: The name of its step in the turn's task.
+        step: The name of its step in the turn's task. Until it begins, this may be the name of its approval.
         tool: The tool's name.
         arguments: Its arguments, as an approval would show them.
         state: ``asked`` for an approval, ``denied``, ``begun``, ``succeeded`` or ``failed``. A call that is still

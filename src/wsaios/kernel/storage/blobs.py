@@ -92,6 +92,11 @@ def resolved(payload: bytes, contents: Mapping[str, bytes]) -> bytes:
     return _REFERENCE.sub(value, payload)
 
 
+def without_references(data: bytes) -> bytes:
+    """Return JSON in which a string that only looks like a reference, such as a user's message, stays text."""
+    return _REFERENCE.sub(lambda match: match[0].replace(b":", b": ", 1), data)
+
+
 def too_large(size_bytes: int, limit_bytes: int) -> str:
     """Explain that a request exceeds the limit."""
     return f"the request has {size_bytes:,} bytes as JSON, and the limit is {limit_bytes:,}; {RAISE_LIMIT}"

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -26,10 +26,38 @@ _WRITER: Final = JsonWriter(MAX_PAYLOAD_BYTES)
 _NOT_KEPT: Final = "The call succeeded, but its result could not be kept."
 
 
-class RememberedCall:
-    """One call of a tool in a turn. Run its body inside the call's step, whose function is `function`."""
+class Outcome(NamedTuple):
+    """The state of a call whose step has a result, and what the model reads about it."""
 
-    def __init__(self, context: Context, call: ToolCall, function: Callable[..., Any]) -> None:
+    state: CallState
+    result: object = None
+
+
+def failure_text(error_class: str) -> str:
+    """Return what a model reads about a failed call. The error's message may not be meant for a model."""
+    return f"Failed with {error_class}. It may have had a part of its effect."
+
+
+def _succeeded(result: object) -> Outcome:
+    return Outcome("succeeded", result)
+
+
+class RememberedCall:
+    """One call of a tool in a turn. Run its body inside the call's step, whose function is `function`.
+
+    `name` identifies the call in its turn. `outcome_of` says what the step's result means for the call.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        name: str,
+        call: ToolCall,
+        function: Callable[..., Any],
+        outcome_of: Callable[[Any], Outcome] = _succeeded,
+    ) -> None:
+        self._name = name
+        self._outcome_of = outcome_of
         self._journal = journal_of(context)
         self._attempt = attempts_of(context)[0]
         self._call = call
@@ -57,7 +85,7 @@ class RememberedCall:
         except Exception as error:
             ask(self._failure(error))
             raise
-        ask(self._success(result))
+        ask(self._ending(result))
         return result
 
     async def run_async(self, body: Callable[[], Awaitable[Any]]) -> Any:
@@ -85,7 +113,7 @@ class RememberedCall:
         except Exception as error:
             await ask(self._failure(error))
             raise
-        await ask(self._success(result))
+        await ask(self._ending(result))
         return result
 
     async def _end_cancelled(self, tool: "asyncio.Task[Any]") -> None:
@@ -110,15 +138,18 @@ class RememberedCall:
         return self._request("begun", None)
 
     def _failure(self, error: Exception) -> NoteToolCall:
-        # The message may hold something that the program never meant a model to read.
-        return self._request("failed", f"Failed with {type(error).__name__}. It may have had a part of its effect.")
+        return self._request("failed", failure_text(type(error).__name__))
 
-    def _success(self, result: object) -> NoteToolCall:
-        return self._request("succeeded", result, self._journal.finished_step(self._call.step, self._function, result))
+    def _ending(self, result: object) -> NoteToolCall:
+        step = self._journal.finished_step(self._call.step, self._function, result)
+        outcome = self._outcome_of(result)
+        return self._request(outcome.state, outcome.result, step)
 
     def _request(self, state: CallState, result: object, step: StepRecord | None = None) -> NoteToolCall:
         data = _WRITER.write(result, "its result")
         kept = msgspec.Raw(data) if isinstance(data, bytes) else _NOT_KEPT
         call = replace(self._call, state=state, result=kept)
         ran_us = 0 if step is None else round((time.monotonic() - self._began_s) * 1e6)
-        return NoteToolCall(self._attempt.task, self._attempt.fence, msgspec.json.encode(call), step, ran_us)
+        return NoteToolCall(
+            self._attempt.task, self._attempt.fence, self._name, msgspec.json.encode(call), step, ran_us
+        )

@@ -172,6 +172,7 @@ class _Tool:
         self.name = self._names.tool
         self._function = function
         self._signature = inspect.signature(function)
+        self._is_async = inspect.iscoroutinefunction(function)
         self._approval = approval
         self._remember = remember
         self._timeout_s = timeout_s
@@ -193,16 +194,12 @@ class _Tool:
                 block.call.asked_tools.add(block.journal.stored_name(name))
             denial, edits = await self._admit(block, name, identity, arguments)
             if edits and block.journal.stored_name(name) not in block.journal.earlier.ended:
-                try:
-                    body = with_edits(body, edits)
-                except UnfitEdit as error:
-                    denial = f"The tool call was not run, because the approver has edited it and {error}"
+                body, denial = _edited(body, edits)
             if (remembered := self._remembered(block, name, identity, arguments)) is not None:
                 if denial is not None:
                     await remembered.note("denied", denial)
                 remembered.edit(edits)
-                is_async = inspect.iscoroutinefunction(self._function)
-                body = partial(remembered.run_async if is_async else remembered.run_blocking, body)
+                body = partial(remembered.run_async if self._is_async else remembered.run_blocking, body)
             if denial is not None:
                 return self._as_result(denial)
             try:
@@ -263,7 +260,7 @@ class _Tool:
             return None
         shown = arguments.shown(identity.asked, is_renamed=identity.is_renamed)
         call = ToolCall(journal.stored_name(name), self.name, shown, "begun", needs_approval=self._approval)
-        return RememberedCall(block.context, call, self._function)
+        return RememberedCall(block.context, call.step, call, self._function)
 
     def _as_result(self, denial: str) -> object:
         """Return a denial, as a pair for a tool that returns its content and an artifact, as LangChain's can."""
@@ -326,8 +323,7 @@ class _Tool:
                 results.append(await body())
             return results[0]
 
-        is_async = inspect.iscoroutinefunction(self._function)
-        result = await block.context.step(name, run_async if is_async else run_blocking)
+        result = await block.context.step(name, run_async if self._is_async else run_blocking)
         if not results:
             return result
         if snapshot(arguments.contexts()) != before:
@@ -341,6 +337,14 @@ class _Tool:
     def _needs_annotation(self, kind: str) -> InvalidInput:
         reason = f"its result would become dicts and lists; annotate the tool with `-> {kind}`, and replay the task"
         return InvalidInput(self.name, reason)
+
+
+def _edited(body: "partial[Any]", edits: dict[str, Any]) -> tuple["partial[Any]", str | None]:
+    """Return a call with the approver's edits, and its denial if they don't fit."""
+    try:
+        return with_edits(body, edits), None
+    except UnfitEdit as error:
+        return body, f"The tool call was not run, because the approver has edited it and {error}"
 
 
 async def _has_decision(journal: Journal, event: str) -> bool:

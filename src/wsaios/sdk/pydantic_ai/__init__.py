@@ -9,7 +9,8 @@ if find_spec("pydantic_ai") is None or find_spec("openai") is None:
 
 from wsaios.sdk.pydantic_ai.approvals import Approvals
 from wsaios.sdk.pydantic_ai.durability import Durability
+from wsaios.sdk.pydantic_ai.messages import history
 from wsaios.sdk.pydantic_ai.model import ScheduledModel
 from wsaios.sdk.pydantic_ai.scope import durable
 
-__all__ = ["Approvals", "Durability", "ScheduledModel", "durable"]
+__all__ = ["Approvals", "Durability", "ScheduledModel", "durable", "history"]

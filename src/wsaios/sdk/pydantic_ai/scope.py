@@ -4,9 +4,9 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from hashlib import blake2b
-from typing import Final
+from typing import Any, Final
 
 from pydantic_ai.exceptions import UserError
 
@@ -30,11 +30,13 @@ class Scope:
     Attributes:
         prefix: How the names of its agents' steps begin.
         checked: An agent with `Durability` has run in it, or a warning has said that one lacks it.
+        asked_arguments: By the name of a call that an approver has edited, what the model had asked for.
     """
 
     context: Context
     prefix: str
     checked: bool = False
+    asked_arguments: dict[str, dict[str, Any]] = field(default_factory=dict)
 
     @property
     def journal(self) -> Journal:

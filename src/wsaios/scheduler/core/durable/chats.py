@@ -62,7 +62,7 @@ class Chats:
             return
         call = msgspec.structs.replace(event.call, at=moment(table.now_us))
         prefix = records.turn_prefix(event.tenant, event.chat, event.task)
-        key = prefix + records.call_part(call.step)
+        key = prefix + records.call_part(event.name)
         if call.state == "succeeded":
             table.commit.records += records.deleting(key)
             key = prefix + records.call_part(call.step, event.fence)

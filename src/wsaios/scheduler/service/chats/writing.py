@@ -89,7 +89,7 @@ class ChatWriter:
         view = await self._inspector.view(request.task)
         call = msgspec.json.decode(request.call, type=ToolCall)
         prefix = records.turn_prefix(view.shard.tenant, chat_of(view), request.task)
-        if call.state == "denied" and await self._is_denied(prefix + records.call_part(call.step)):
+        if call.state == "denied" and await self._is_denied(prefix + records.call_part(request.name)):
             # Every start of the turn reports it, and it must keep its place among the calls.
             return True
         event = partial(
@@ -98,6 +98,7 @@ class ChatWriter:
             fence=request.fence,
             tenant=view.shard.tenant,
             chat=chat_of(view),
+            name=request.name,
             call=call,
             step=request.step,
             ran_us=request.ran_us,

@@ -1,0 +1,59 @@
+"""Write the history of a chat as Pydantic AI's messages."""
+
+from collections.abc import Sequence
+
+from pydantic_ai import (
+    BinaryContent,
+    ModelMessage,
+    ModelRequest,
+    ModelResponse,
+    TextPart,
+    ToolCallPart,
+    ToolReturnPart,
+    UserContent,
+    UserPromptPart,
+)
+
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.context_internals import journal_of
+from wsaios.kernel.chats.history import Item, history_of
+from wsaios.kernel.chats.turns import ChatTurn
+from wsaios.kernel.ids import decode
+from wsaios.scheduler.api.chats import read_file
+from wsaios.scheduler.requests import StatusOf
+
+
+async def history(context: Context, *, last: int | None = None) -> list[ModelMessage]:
+    """Return `Context.history` as Pydantic AI's messages.
+
+    They end with the turn's own message, so pass no prompt: ``await agent.run(message_history=messages)``.
+    """
+    turns = await journal_of(context).turns(last)
+    messages: list[ModelMessage] = []
+    user_turns = iter(turns)
+    tool = ""
+    for item in history_of(turns, "chat_completions"):
+        match item:
+            case {"role": "user", "content": content}:
+                messages.append(ModelRequest([UserPromptPart(await _prompt(context, next(user_turns), content))]))
+            case {"tool_calls": [{"id": call_id, "function": {"name": tool, "arguments": arguments}}]}:
+                messages.append(ModelResponse([ToolCallPart(tool, arguments, call_id)]))
+            case {"role": "tool", "tool_call_id": call_id, "content": result}:
+                messages.append(ModelRequest([ToolReturnPart(tool, result, call_id)]))
+            case _:
+                messages.append(ModelResponse([TextPart(item["content"])]))
+    return messages
+
+
+async def _prompt(context: Context, turn: ChatTurn, content: str | list[Item]) -> str | Sequence[UserContent]:
+    """Return a message with the content of its files, because an agent's model need not be one of the scheduler."""
+    if isinstance(content, str):
+        return content
+    ask = journal_of(context).ask
+    task = decode(turn.task)
+    status = await ask(StatusOf(decode(context.task_id)))
+    parts: list[UserContent] = []
+    for position, file in enumerate(turn.files):
+        data = await read_file(ask, status.tenant, status.chat, task, position, file.size_bytes)
+        parts.append(BinaryContent(data, media_type=file.media_type))
+    return [*parts, turn.text] if turn.text.strip() else parts

@@ -1,0 +1,65 @@
+"""Record an agent's tool calls in the chat of its turn."""
+
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from typing import Any, Final
+
+from pydantic_ai import RunContext, ToolCallPart
+
+from wsaios.kernel.chats.turns import ToolCall
+from wsaios.sdk.agents.remembered import Outcome, RememberedCall, failure_text
+from wsaios.sdk.agents.running_steps import INSIDE
+from wsaios.sdk.pydantic_ai.scope import current_scope, digest
+
+RUNNING_CALL: Final[ContextVar[ToolCallPart]] = ContextVar("wsaios_agent_call")
+"""The innermost tool call that the current code runs in, with any edits of its approver."""
+
+
+def name_of(run: RunContext[Any], call: ToolCallPart) -> str:
+    """Return the name that a call has from its approval to its result, and at every start of the turn."""
+    return digest(run.run_id, run.run_step, call.tool_call_id)
+
+
+def remembered_call(
+    run: RunContext[Any], call: ToolCallPart, step: str, *, needs_approval: bool
+) -> RememberedCall | None:
+    """Return what records a call in its chat; None outside a chat, and for a tool that isn't remembered."""
+    scope = current_scope("Durability")
+    tool = run.tools.get(call.tool_name)
+    if not scope.journal.is_turn or (tool is not None and (tool.metadata or {}).get("remember") is False):
+        return None
+    name = name_of(run, call)
+    shown = ToolCall(
+        step,
+        call.tool_name,
+        call.args_as_dict(),
+        "begun",
+        needs_approval=needs_approval,
+        asked_arguments=scope.asked_arguments.get(name),
+    )
+    return RememberedCall(scope.context, name, shown, run_tool, _outcome_of)
+
+
+async def run_tool(body: Callable[[], Awaitable[Any]], run: RunContext[Any]) -> Any:
+    """Run a tool call inside its step, and return the step's result."""
+    remembered = remembered_call(run, RUNNING_CALL.get(), INSIDE.get()[-1], needs_approval=run.tool_call_approved)
+    return await (body() if remembered is None else remembered.run_async(body))
+
+
+def _outcome_of(stored: dict[str, Any]) -> Outcome:
+    """Read the result of a tool's step. Pydantic AI also stores there what the tool has raised for the agent."""
+    match stored:
+        case (
+            {"kind": "tool_return", "result": {"kind": "tool-return", "return_value": value}}
+            | {"kind": "tool_return_with_raw_content", "result": {"return_value": value}}
+            | {"kind": "tool_return" | "tool_content_result", "result": value}
+        ):
+            return Outcome("succeeded", value)
+        case {"kind": "model_retry" | "tool_failed", "message": message}:
+            return Outcome("failed", message)
+        case {"kind": "validation_error"}:
+            return Outcome("failed", failure_text("ValidationError"))
+        case {"kind": "approval_required"}:
+            return Outcome("asked")
+    # The tool has left its work to someone else, or has cancelled the run.
+    return Outcome("begun")
