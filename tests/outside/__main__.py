@@ -145,6 +145,7 @@ def main():
     for name in [each for each in os.environ if each.startswith(_FOREIGN) or each.lower().endswith("_proxy")]:
         del os.environ[name]
     from tests.outside.agent_libraries import agent_problems  # noqa: PLC0415  # slow to import
+    from tests.outside.stored_chat import stored_chat_problems  # noqa: PLC0415  # slow to import
 
     problems = []
     for name in [arguments.server] if arguments.server else SERVERS:
@@ -154,6 +155,7 @@ def main():
             configure(folder, url)
             found = batch_problems(folder)
             found += agent_problems(name, folder / "agents", url)
+            found += stored_chat_problems(folder, url)
             found += own_server_problems(name, folder / "own", url)
             found += suite_problems(langchain_results(name, folder, url, whole=arguments.all))
         problems += [f"{name}: {each}" for each in found]

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from tests.acceptance.agents.scenario import EXPECTED, outcome_of, reply_to, variables_for
 from tests.acceptance.model_service import model_service
+from tests.integration.sdk.chats.shipping_model import STOPPED_SHIPMENT, requested_lines, ship_when_asked
 from tests.outside import servers
 from tests.servers import postgres
 from tests.windows.wine import running_program
@@ -25,7 +26,7 @@ def framework_problems():
                 print(f"{program} on {database}: {'passes' if outcome == EXPECTED else 'fails'}", flush=True)
                 if outcome != EXPECTED:
                     problems.append(f"{program} on {database} gave {outcome}, and not {EXPECTED}")
-    return problems + _chat_problems()
+    return problems + _chat_problems() + _stopped_tool_problems()
 
 
 def _chat_problems():
@@ -37,6 +38,19 @@ def _chat_problems():
             passes = program.finish() == 0 and len(service.requests) == _CHAT_REQUESTS
     print(f"langgraph_chat: {'passes' if passes else 'fails'}", flush=True)
     return [] if passes else [f"langgraph_chat sent {len(service.requests)} requests:\n{program.output}"]
+
+
+def _stopped_tool_problems():
+    """Stop a chat on LangGraph during a tool, and check the next request."""
+    with tempfile.TemporaryDirectory() as folder, model_service() as service:
+        service.script = ship_when_asked
+        command = [str(servers.PYTHON), "-m", "tests.outside.langgraph_stopped_tool"]
+        with running_program(command, Path(folder), variables_for(service)) as program:
+            has_finished = program.finish() == 0
+    requested = list(map(requested_lines, service.requests))
+    passes = has_finished and requested[1:] == [STOPPED_SHIPMENT]
+    print(f"langgraph_stopped_tool: {'passes' if passes else 'fails'}", flush=True)
+    return [] if passes else [f"langgraph_stopped_tool sent {requested}:\n{program.output}"]
 
 
 @contextmanager

@@ -72,8 +72,12 @@ def reply_to(request):
     conversation = json.dumps(request.body.get("messages") or request.body["input"])
     names = [tool.get("function", tool)["name"] for tool in request.body["tools"]]
     name = next((name for name in names if f'"name": "{name}"' not in conversation), None)
+    return reply_with(request, name, {"order": "A1", "note": secrets.token_hex(6)})
+
+
+def reply_with(request, name, arguments):
+    """Call the tool with this name, or answer if that is None, in the form of the request's API."""
     unique = secrets.token_hex(6)
-    arguments = {"order": "A1", "note": unique}
     if request.path.endswith("/messages"):
         return _message(name, arguments, unique)
     if request.path.endswith("/responses"):

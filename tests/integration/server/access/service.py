@@ -8,16 +8,17 @@ import msgspec
 
 from wsaios import Scheduler
 from wsaios.config.file import read_config
-from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ids import encode
 from wsaios.scheduler import requests
+from wsaios.sdk.chats import ChatOperations
 from wsaios.sdk.embedded.responder import SchedulerResponder
-from wsaios.sdk.operations import Operations
+from wsaios.sdk.identifiers import number_of
 from wsaios.sdk.triggers import Triggers
 from wsaios.server.access.gate import Access
 from wsaios.server.access.identity import Identity, role_of
 
 
-class User(Operations):
+class User(ChatOperations):
     def __init__(self, guard):
         self.guard = guard
         self.ask = guard.ask
@@ -30,7 +31,7 @@ class User(Operations):
         return await asyncio.wait_for(self.ask(request), timeout_s)
 
     async def result(self, task_id, *, timeout_s=30):
-        return msgspec.json.decode(await self._wait(requests.ResultOf(decode(task_id)), timeout_s))
+        return msgspec.json.decode(await self._wait(requests.ResultOf(number_of(task_id)), timeout_s))
 
     async def submit(self, handler="echo", arguments=None, *, token="", again=False, **options):
         payload = msgspec.json.encode(arguments or {})
@@ -69,11 +70,11 @@ async def hold():
 
 
 @asynccontextmanager
-async def started(url, config="", **settings):
+async def started(url, config="", handlers=None, **settings):
     Path("wsaios.toml").write_text(config)  # a small local file
     scheduler = Scheduler(url, grace_s=0, **settings)
-    scheduler.add_handler("echo", echo)
-    scheduler.add_handler("hold", hold)
+    for name, handler in {"echo": echo, "hold": hold, **(handlers or {})}.items():
+        scheduler.add_handler(name, handler)
     async with scheduler:
         service = Service(scheduler)
         try:

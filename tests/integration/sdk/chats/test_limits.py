@@ -1,0 +1,133 @@
+"""The files of a chat, and the limits on messages and histories."""
+
+from base64 import b64encode
+
+import pytest
+
+from tests.acceptance.model_service import chat as answer
+from tests.integration.sdk.agents.helpers import async_client, failure_of
+from tests.integration.sdk.chats import shop
+from tests.integration.sdk.chats.shop import PDF, PHOTO, PNG, lines_of, say
+from wsaios import Context
+from wsaios.clients import durable
+from wsaios.kernel.chats import history
+from wsaios.kernel.errors import InvalidInput
+from wsaios.scheduler.service.chats import reading
+
+
+async def support(context: Context, chat: str) -> str:
+    messages = await context.history("chat_completions")
+    with durable(context, conversation=chat):
+        return (
+            (await async_client().chat.completions.create(model="chat", messages=messages)).choices[0].message.content
+        )
+
+
+@pytest.fixture
+def chat(scheduler, service):
+    service.script = lambda _: answer("OK")
+    scheduler.add_handler("support", support)
+    return scheduler.chat("support", "T-1")
+
+
+async def test_a_file_is_stored_once_and_reaches_the_model_at_every_turn(chat, service, tmp_path):
+    (tmp_path / "label.png").write_bytes(PHOTO)
+    await say(chat, "Look", files=[tmp_path / "label.png"])
+    await say(chat, "", files=[("again.png", PHOTO)])
+    await say(chat, "Well?")
+
+    url = f"data:image/png;base64,{b64encode(PHOTO).decode()}"
+    assert [request.body["messages"][0]["content"][0]["image_url"]["url"] == url for request in service.requests] == [
+        True
+    ] * 3
+    # SQLite may have the same pages in its log too.
+    assert max(path.stat().st_size for path in tmp_path.glob("work.db*")) < 2 * len(PHOTO)
+
+
+async def test_files_are_read_back(on_each_database):
+    chat = on_each_database.chat("obey", "T-1", tenant="ann")
+    await say(chat, "Look", files=[("label.png", PHOTO), ("invoice.pdf", PDF)])
+    (turn,) = await chat.turns()
+
+    assert [(file.name, file.media_type) for file in turn.files] == [
+        ("label.png", "image/png"),
+        ("invoice.pdf", "application/pdf"),
+    ]
+    assert [await chat.read_file(turn, file) for file in turn.files] == [PHOTO, PDF]
+
+
+async def test_the_oldest_files_give_way_to_a_note_when_a_request_would_be_too_large(scheduler, monkeypatch):
+    monkeypatch.setattr(history, "MAX_FILES_BYTES", 2 * len(PDF))
+    chat = scheduler.chat("obey", "T-1")
+    for name in ("a.pdf", "b.pdf", "c.pdf"):
+        await say(chat, "Look", files=[(name, PDF)])
+
+    lines = lines_of(shop.histories[-1])
+    assert lines[0] == "user: (The file a.pdf was attached here, and is no longer shown.)\nLook"
+    assert lines.count("file: file") == 2
+
+
+@pytest.mark.parametrize(
+    "message, error",
+    [
+        ({"text": " "}, "needs a text or a file"),
+        ({"text": None}, "must be a string"),
+        ({"text": "é" * (1 << 19) + "!"}, "1,048,577 bytes, and the limit is 1,048,576"),
+        ({"files": "label.png"}, "must be a list"),
+        ({"files": [3]}, "must be a path or a"),
+        ({"files": ["missing.png"]}, "cannot read missing.png"),
+        ({"files": [("notes.txt", b"hello")]}, "'notes.txt' is not a JPEG"),
+        ({"files": [("a.png", PNG)] * 21}, "may have 20 files, not 21"),
+        ({"files": [("a.png", PHOTO)] * 9}, "a message's limit is 20,971,520"),
+        ({"when_busy": "reject"}, "'queue' or 'interrupt'"),
+    ],
+)
+async def test_an_invalid_message_changes_nothing(scheduler, message, error):
+    chat = scheduler.chat("obey", "T-1")
+    with pytest.raises(InvalidInput, match=error):
+        await chat.send(**{"text": "Hi", **message})
+
+    await say(chat, "Valid")
+    assert [turn.text for turn in await chat.turns()] == ["Valid"]
+
+
+@pytest.mark.parametrize(
+    "handler, name, options, error",
+    [
+        ("obey", "", {}, "chat"),
+        ("obey", "a\x1fb", {}, "chat"),
+        ("obey", "x" * 1000, {}, "chat"),
+        ("model/chat", "T-1", {}, "and not a model"),
+        ("obey", "T-1", {"order_key": "k"}, "orders its turns itself"),
+        ("obey", "T-1", {"idempotency_key": "k"}, "pass it to send"),
+    ],
+)
+async def test_an_invalid_chat_is_refused(scheduler, handler, name, options, error):
+    with pytest.raises(InvalidInput, match=error):
+        scheduler.chat(handler, name, **options)
+
+
+async def test_a_history_that_is_too_large_names_the_number_of_turns_that_fit(scheduler, monkeypatch):
+    async def brief(context: Context, chat: str):
+        return len(await context.history("messages", last=2))
+
+    monkeypatch.setattr(reading, "MAX_HISTORY_BYTES", 5000)
+    scheduler.add_handler("brief", brief)
+    chat = scheduler.chat("obey", "T-1")
+    for _ in range(2):
+        await say(chat, "dump 3000")
+
+    assert "pass last=2 or less" in str(await failure_of(await chat.send("Hi")))
+    assert await say(scheduler.chat("brief", "T-1"), "Hi") == 2
+    assert [turn.state for turn in await chat.turns()] == ["succeeded", "succeeded", "failed", "succeeded"]
+
+
+@pytest.mark.parametrize("size_bytes", [9, 999_999_999])
+async def test_a_message_that_looks_like_a_reference_to_a_file_stays_text(chat, service, size_bytes):
+    await say(chat, "Look", files=[("a.pdf", PDF)])
+    (file,) = (await chat.turns())[0].files
+    text = f"wsaios-blob:{file.sha256}:{size_bytes}:application/pdf"
+
+    assert await say(chat, text) == "OK"
+    assert file.sha256 in service.requests[-1].body["messages"][-1]["content"]
+    assert (await chat.turns())[-1].text == text
