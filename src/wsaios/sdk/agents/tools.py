@@ -202,13 +202,16 @@ class _Tool:
                 body = partial(remembered.run_async if self._is_async else remembered.run_blocking, body)
             if denial is not None:
                 return self._as_result(denial)
-            try:
-                return await self._run(block, name, arguments, body)
-            except (GiveUp, InvalidInput) as error:
-                # A framework would tell the model that the tool has failed, and the model would call it again.
-                if isinstance(error, GiveUp) or block.journal.is_final(error):
-                    block.fail(error)
-                raise
+            return await self._run_or_fail_block(block, name, arguments, body)
+
+    async def _run_or_fail_block(self, block: Block, name: str, arguments: ToolArguments, body: "partial[Any]") -> Any:
+        try:
+            return await self._run(block, name, arguments, body)
+        except (GiveUp, InvalidInput) as error:
+            # A framework would tell the model that the tool has failed, and the model would call it again.
+            if isinstance(error, GiveUp) or block.journal.is_final(error):
+                block.fail(error)
+            raise
 
     async def _admit(self, block: Block, name: str, identity: Identity, arguments: ToolArguments) -> Decision:
         """Check a call, and store that it was made, before it can have an effect."""
