@@ -122,6 +122,19 @@ async def test_each_model_call_and_tool_is_one_span_inside_its_task_however_ofte
     assert not any(b"secret" in body for body in collector.bodies)
 
 
+async def test_a_models_span_has_its_cached_and_reasoning_tokens(traced, collector):
+    class Caching:
+        def generate(self, inputs):
+            return [ModelOutput("yes", "stop", 30, 4, cached_input_tokens=9, cache_write_tokens=7, reasoning_tokens=2)]
+
+    async with traced(model=Caching) as scheduler:
+        task = await scheduler.submit("model/chat", {"prompt": "Is it urgent?"})
+        await task.result()
+    [span] = collector.named("chat chat")
+    counts = ("cache_read.input_tokens", "cache_write.input_tokens", "reasoning.output_tokens")
+    assert [span.attributes[f"gen_ai.usage.{count}"] for count in counts] == [9, 7, 2]
+
+
 @pytest.mark.parametrize("agent", [refund_app.support, pydantic_support], ids=["client", "pydantic_ai"])
 async def test_an_agents_requests_and_tools_are_inside_its_task(traced, collector, monkeypatch, agent):
     with model_service() as service:
