@@ -14,11 +14,11 @@ from wsaios.tables.formats.rows import Findings
 _SAMPLE_BYTES: Final = 1 << 16
 _UNICODE: Final = ("utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be")
 _EAST_ASIAN: Final = ("gb18030", "big5", "cp932", "euc-jp", "cp949")
-_OFFERED: Final = (*_UNICODE, *_EAST_ASIAN, "cp1250", "cp1251", "cp1252", "cp1253", "cp1254")
-"""With more encodings to choose from, chardet often misreads Western text that has only a few accents."""
 _WESTERN: Final = "cp1252"
-_LIKE_WESTERN: Final = frozenset({"cp1250", "cp1254"})
+_LIKE_WESTERN: Final = ("cp1250", "cp1254", "cp1255", "cp1256", "cp874")
 """The encodings that a few accented words cannot tell from cp1252."""
+_OFFERED: Final = (*_UNICODE, *_EAST_ASIAN, "cp1251", "cp1253", _WESTERN, *_LIKE_WESTERN)
+"""With more encodings to choose from, chardet often misreads Western text that has only a few accents."""
 _EXAMPLE_CHARS: Final = 30
 _CHARS_BEFORE: Final = 10
 
@@ -30,7 +30,7 @@ def detect_encoding(chunks: Iterable[bytes], source: str, findings: Findings, *,
     See `Table` for `earlier_rules`.
 
     Raises:
-        InputError: the data is no text, or may as well be cp1252 as cp1250 or cp1254.
+        InputError: the data is no text, or may as well be cp1252 as another code page.
     """
     if (sample := _sample_unless_utf8(chunks)) is None:
         return "utf-8"

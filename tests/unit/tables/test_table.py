@@ -171,6 +171,14 @@ def test_an_encoding_that_resembles_cp1252_needs_the_option(text, encoding, west
     assert values(opened(data, "in.txt", encoding=encoding))[1] == {"prompt": text}
 
 
+@pytest.mark.parametrize(
+    "text, encoding", [("המשלוח היה איטי מאוד", "cp1255"), ("التوصيل بطيء جدا", "cp1256"), ("การจัดส่งช้ามาก", "cp874")]
+)
+def test_hebrew_arabic_and_thai_are_not_read_as_another_script(text, encoding):
+    with pytest.raises(InputError, match=f"""if it says '{text}', add encoding="{encoding}";"""):
+        opened(f"plain\n{text}\n".encode(encoding), "in.txt")
+
+
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("name", ["prompt", "内容"])
 def test_utf16_and_utf32_need_no_byte_order_mark(encoding, name):

@@ -21,7 +21,18 @@ const SENT_OPTIONS = [
   "format",
 ];
 export const FILE_OPTIONS = [...SENT_OPTIONS, "blank_column"];
-const ENCODINGS = ["utf-8", "utf-16", "cp1252", "cp1250", "cp1254", "gb18030", "shift_jis"];
+const ENCODINGS = [
+  "utf-8",
+  "utf-16",
+  "cp1252",
+  "cp1250",
+  "cp1254",
+  "cp1255",
+  "cp1256",
+  "cp874",
+  "gb18030",
+  "shift_jis",
+];
 const BLANK_COLUMN = /\bskip=(?:\w+,)*blank:/g;
 const NAMED_OPTION = new RegExp(`\\b(${SENT_OPTIONS.join("|")})=(…|[*.,]|[\\w-]+(?:,\\w+)*)`, "g");
 
