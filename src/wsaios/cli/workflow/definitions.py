@@ -65,7 +65,6 @@ def check(
             raise typer.Exit(BAD_USAGE) from error
         warn_of_listed_fields(plan.definition)
         _warn_of_unreachable_steps(plan)
-        _warn_of_durations(plan)
         if as_json:
             print_json({"valid": True, **_summary(plan)})
         else:
@@ -128,22 +127,6 @@ def _warn_of_unreachable_steps(plan: "WorkflowPlan") -> None:
             f"give {names} `on_failure: continue`, or `on_failure: fail_at_end` if the run should still fail, "
             "and compare the `state` with 'failed'"
         )
-
-
-def _warn_of_durations(plan: "WorkflowPlan") -> None:
-    from wsaios.definitions.workflow.prepared import Output, PreparedStep
-    from wsaios.scheduler.expressions import Cel
-    from wsaios.scheduler.expressions.durations import duration_warnings
-
-    if b"duration" not in plan.content:
-        return
-    language = Cel()
-    places = {f"step {step.id!r}": PreparedStep(step, language).expressions for step in plan.steps}
-    places["output"] = Output(plan.definition.output, language).expressions
-    for place, expressions in places.items():
-        for source in dict.fromkeys(expression.source for expression in expressions):
-            for warning in duration_warnings(source, language):
-                print_stderr(printable(f"warning: {place}: {warning}"))
 
 
 def _summary(plan: "WorkflowPlan") -> dict[str, Any]:

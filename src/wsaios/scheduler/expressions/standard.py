@@ -18,6 +18,7 @@ Functions = dict[str, Callable[..., Any]]
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
 _OFFSET: Final = re.compile(r"([-+]?)([01]?[0-9]|2[0-3]):([0-5][0-9])")
+_DURATION: Final = re.compile(r"-?(0|([-+]?(\d+(\.\d*)?|\.\d+)([eE][-+]?\d+)?(ns|us|ms|s|m|h)\s*)+)", re.ASCII)
 _BOOLEANS: Final = {
     **dict.fromkeys(("1", "t", "true", "TRUE", "True"), True),
     **dict.fromkeys(("0", "f", "false", "FALSE", "False"), False),
@@ -148,6 +149,15 @@ def _for_timestamp(value: object) -> object:
     return _EPOCH + value * _SECOND if type(value) is int else value
 
 
+def _for_duration(value: object) -> object:
+    """Check a text, and remove its spaces. The library ignores the rest of a text from where it cannot read on."""
+    if not isinstance(value, str):
+        return value
+    if not _DURATION.fullmatch(value.strip()):
+        raise ValueError(f"{value!r:.80} is not a duration; use the units h, m, s, ms, us and ns, as in '1h30m'")
+    return "".join(value.split())
+
+
 def _for_string(value: object) -> object:
     if isinstance(value, bool):
         return "true" if value else "false"
@@ -169,6 +179,7 @@ _FUNCTIONS: Final[Functions] = {
     "bool": _bool,
     "int": _for_int,
     "timestamp": _for_timestamp,
+    "duration": _for_duration,
     "string": _for_string,
     **{name: partial(_date_part, name) for name in _DATE_PARTS},
 }

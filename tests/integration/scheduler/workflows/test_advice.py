@@ -69,11 +69,9 @@ def test_a_repeated_command_names_the_function_that_every_retry_starts_over(tmp_
 
 
 @pytest.mark.slow
-def test_check_warns_of_a_duration_and_a_timeout_points_to_signal(tmp_path):
+def test_a_timeout_points_to_signal(tmp_path):
     wait = {"id": "reply", "wait_for": {"event": "reply", "timeout_s": 0.01}}
-    shell = shell_with(tmp_path, wait | {"when": "duration('1h 30m') > duration('1s')"})
-    shell("check", "flow.json")
-    assert "step 'reply': duration('1h 30m') means 3600s" in shell.complaint
+    shell = shell_with(tmp_path, wait)
     assert "wsaios workflow signal RUN EVENT" in shell("run", "flow.json", status=1)
 
 

@@ -24,6 +24,7 @@ CONTEXT = {"input": {"text": "你好😀", "texts": ["é", "ab"], "size": 7}}
             "[duration('90m').getHours(), duration('-90m').getMinutes(), duration('1.5s').getMilliseconds()]",
             [1, -90, 500],
         ),
+        ("['1h 30m', '1h30m', ' 10ms ', '0'].map(t, string(duration(t)))", ["5400s", "5400s", "0.01s", "0s"]),
         ("[bool('true'), bool('f'), bool(true), bool('x') || true]", [True, False, True, True]),
         ("[size(input.text), input.text.size(), size(bytes(input.text)), size(input.texts)]", [3, 3, 10, 2]),
         ("input.texts.map(t, t.size() + size(t + 'é'))", [3, 5]),
@@ -42,6 +43,7 @@ def test_standard_expressions_have_the_specified_values(source, value):
         (f"{AT}.getHours('Mars/Base')", "there is no time zone 'Mars/Base'"),
         ("input.text.getHours()", "'getHours' does not take a value of this type"),
         ("bool('yes')", r"bool\(\) takes a bool"),
+        *((f"string(duration('{text}'))", "is not a duration") for text in ("1month", "1h30", "7d", "1 5m")),
         ("size(1)", "'size' does not take a value of this type"),
     ],
 )
