@@ -143,6 +143,8 @@ def preview_file(form: UploadForm) -> FilePreview:
     table = _file(form).table(form.reading, wanted, text_column(wanted, id_column))
     used = (*wanted_columns(form.mapping, None, frozenset(), None, prompts), *form.attach)
     table.set_used_columns(used, filter(None, [id_column]) if prompts else wanted)
+    # Any column may yet become a placeholder.
+    table.set_prompt_columns({name for row in islice(table.rows(), _SHOWN_ROWS) for name in row.values})
     return _preview(table, _SEARCHED_ROWS)
 
 
@@ -154,7 +156,7 @@ def _preview(table: InputTable, count: int) -> FilePreview:
     def text(value: object) -> str:
         return (value if isinstance(value, str) else msgspec.json.encode(value).decode())[:_SHOWN_CHARS]
 
-    rows = [row.values for row in islice(table.rows(), min(count, _SEARCHED_ROWS))]
+    rows = [row.as_shown().values for row in islice(table.rows(), min(count, _SEARCHED_ROWS))]
     columns = list(dict.fromkeys(name for row in rows for name in row))
     shown = [[text(row.get(name, "")) for name in columns] for row in rows[:_SHOWN_ROWS]]
     findings = table.findings

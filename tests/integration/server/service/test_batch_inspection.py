@@ -4,6 +4,7 @@ import io
 import json
 import zipfile
 
+import openpyxl
 import pytest
 
 from tests.integration.server.service.helpers import finished, ok, problem, unique
@@ -34,6 +35,17 @@ def test_a_preview_has_the_columns_and_an_estimate_the_first_prompts(http):
     assert (preview["columns"], preview["rows"]) == (["a", "b"], [["1", ""], ["y", '["x"]']])
     estimate = ok(http.post("/batches/estimate/upload", data=FORM, files=FILE))
     assert [each[-1]["content"] for each in estimate["first"]] == ["Say one", "Say two", "Say three"]
+
+
+def test_a_preview_shows_numbers_as_a_prompt_gets_them(http):
+    book = openpyxl.Workbook()
+    book.active.append(["text"])
+    book.active.append([2134])
+    book.active["A2"].number_format = "00000"
+    book.save(buffer := io.BytesIO())
+    file = {"file": ("in.xlsx", buffer.getvalue())}
+    assert ok(http.post("/batches/preview/upload", files=file))["rows"] == [["02134"]]
+    assert ok(http.post("/batches/estimate/upload", data=FORM, files=file))["preview"]["rows"] == [["02134"]]
 
 
 def test_an_estimate_counts_the_system_text_of_the_model_and_shows_only_that_of_the_batch(served):
