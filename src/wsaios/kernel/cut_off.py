@@ -16,12 +16,14 @@ TOKEN_LIMIT_REASONS: Final = (
 )
 """The finish reasons, in lower case, that say that a token limit ended an answer."""
 CUT_AT_UNSET_LIMIT: Final = "the answer was cut off at a token limit that the request did not set"
+BEFORE_ANSWER: Final = "\nAnswer: "
+"""What separates the cause of an error from the answer that it quotes."""
 _QUOTED_CHARS: Final = 1000
 
 
 def quoted_answer(text: object) -> str:
     """Return the start of a failed answer's text, as a line for its error."""
-    return f"\nAnswer: {text:.{_QUOTED_CHARS}}" if isinstance(text, str) and text else ""
+    return f"{BEFORE_ANSWER}{text:.{_QUOTED_CHARS}}" if isinstance(text, str) and text else ""
 
 
 def cut_off_failure(result: bytes) -> Failure:

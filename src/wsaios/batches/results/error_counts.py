@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from wsaios.kernel.cut_off import BEFORE_ANSWER
 from wsaios.kernel.ids import decode
 from wsaios.kernel.reports.views import Status
 from wsaios.kernel.states import State
@@ -32,15 +33,16 @@ class ErrorCount(msgspec.Struct, frozen=True):
 
 
 async def top_errors(ledger: Responder, batch: int) -> tuple[ErrorCount, ...]:
-    """Return the most frequent errors of a batch's rows. Messages that differ only in numbers count as one."""
+    """Return a batch's most frequent errors. Those that differ only in numbers or the quoted answer count as one."""
     counts = Counter[tuple[str, str]]()
     examples: dict[tuple[str, str], str] = {}
     async for row in _unsuccessful(ledger, batch):
         failure = row.failure
         state = row.state
         kind = state.capitalize() if failure is None else failure.kind
-        message = one_line(row.reason or state if failure is None else failure.message)
-        group = kind, _VARIABLE.sub("", message)
+        cause, _, answer = (row.reason or state if failure is None else failure.message).partition(BEFORE_ANSWER)
+        message = one_line(f"{cause}; the first answer: {answer}" if answer else cause)
+        group = kind, _VARIABLE.sub("", one_line(cause))
         if group not in counts and len(counts) >= _MAX_GROUPS:
             group = (kind, "\n")
             message = "various messages"

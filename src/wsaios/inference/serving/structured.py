@@ -19,6 +19,7 @@ from wsaios.inference.serving.answer_checks import TooCostly, checked_answer, ch
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
 from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.cut_off import quoted_answer
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput, UnusableAnswer
 from wsaios.kernel.reports.views import ANSWER_CUT_OFF
 
@@ -100,7 +101,7 @@ async def _checked(
     try:
         value = await check(text, given.schema, cut_off=cut_off)
     except TooCostly as error:
-        return SchemaMismatch(f"{error}; simplify the schema\nAnswer: {text:.1000}")
+        return SchemaMismatch(f"{error}; simplify the schema{quoted_answer(text)}")
     except Mismatch as mismatch:
         if cut_off:
             # Another answer would meet the same limit.
@@ -112,7 +113,7 @@ async def _checked(
             reason = (
                 f"does not fit the schema{tries}: {mismatch}" if labels is None else f"is none of the labels{tries}"
             )
-            return SchemaMismatch(f"the answer {reason}\nAnswer: {text:.1000}")
+            return SchemaMismatch(f"the answer {reason}{quoted_answer(text)}")
         return replace(given, messages=with_correction(given.messages, text, mismatch, given.schema))
     if labels is not None and answer.logprobs is not None:
         answer = replace(answer, logprobs=label_logprobs(answer.logprobs, value, labels))

@@ -24,6 +24,13 @@ def add_row():
         file.write("d,gin\n")
 
 
+async def test_the_summary_counts_different_answers_as_one_error(service):
+    service.script = lambda request: chat(request.body["messages"][-1]["content"], "length")
+    (error,) = (await run()).top_errors
+    assert error.rows == 3
+    assert error.message.endswith("; the first answer: tea")
+
+
 async def test_the_row_fails_with_its_text_and_is_asked_again_only_on_request(service):
     summary = await run()
     assert (summary.succeeded, summary.failed, summary.truncated, summary.usage.truncated) == (2, 1, 0, 0)
