@@ -61,7 +61,7 @@ def follow_script(request):
 
 
 def write_files(folder):
-    for page in PAGES:
+    for page in (*PAGES, DOCS / "how-to" / "keep-a-chat.md"):
         for block in blocks(page):
             if block.file:
                 (folder / block.file).write_text(block.text)

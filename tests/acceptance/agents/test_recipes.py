@@ -4,11 +4,9 @@ One worker runs them all until they wait. The deploy edits the prompt, puts a cl
 then answers its own task's approvals with the recipe for an approval page.
 """
 
-import asyncio
 import runpy
 from collections import Counter
 
-import agents
 import pytest
 
 from tests.acceptance.agents.guide_app import ABUSIVE, OFF_TOPIC, follow_script, user_messages, working, write_files
@@ -98,7 +96,7 @@ def shop(tmp_path_factory):
                 shop.tasks[handler] = client.submit(handler, {"ticket_id": "T-1", "message": message}).id
                 shop.reviews(handler, 2 if handler == "delegating_support" else 1)
             for message in ("Hello", "Refund C1"):
-                shop.tasks["chat"] = client.submit("chat", {"chat_id": "c", "message": message}, order_key="c").id
+                shop.tasks["chat"] = client.chat("chat_support", "c").send(message).id
             shop.reviews("chat")
         with (folder / "support.py").open("a") as file:
             file.write(DEPLOY)
@@ -156,15 +154,12 @@ def test_an_unmarked_tool_restores_the_context_after_two_waits(shop):
 
 def test_a_chat_has_each_message_once_in_its_history(shop):
     shop.answer("chat", {"order": "C1", "amount": 40})
-    last = shop.client.submit("chat", {"chat_id": "c", "message": "Thanks"}, order_key="c")
+    last = shop.client.chat("chat_support", "c").send("Thanks")
     assert last.result(timeout_s=TIMEOUT_S) == "How can I help?"
     assert shop.result("chat") == "refunded 40 for C1"
     (request,) = shop.requests_about("Thanks")
     assert user_messages(request) == ["Hello", "Refund C1", "Thanks"]
-    session = agents.SQLiteSession("c", shop.folder / "chats.db")
-    history = asyncio.run(session.get_items())
-    session.close()
-    assert history[:-1] == request.body["input"]
+    assert [item["output"] for item in request.body["input"] if "output" in item] == ["refunded 40 for C1"]
 
 
 def test_the_approval_page_refuses_a_review_that_is_out_of_date(shop):

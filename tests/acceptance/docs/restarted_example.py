@@ -27,9 +27,16 @@ def approve_until_it_ends(task):
     return task.result(), len(approved)
 
 
+def start(client, handler, arguments):
+    """Submit a task. With the argument ``chat``, send its ``message`` to that chat instead."""
+    if "chat" in arguments:
+        return client.chat(handler, arguments["chat"]).send(arguments["message"])
+    return client.submit(handler, arguments)
+
+
 def results_of(scheduler, calls):
     with run_app(scheduler, restart_at_waits=True) as client:
-        return {name: approve_until_it_ends(client.submit(name, arguments)) for name, arguments in calls.items()}
+        return {name: approve_until_it_ends(start(client, name, arguments)) for name, arguments in calls.items()}
 
 
 if __name__ == "__main__":

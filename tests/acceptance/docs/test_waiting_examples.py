@@ -12,6 +12,7 @@ import pytest
 from tests.acceptance.agents.guide_app import PAGES, follow_script, variables_with_python, write_files
 from tests.acceptance.docs.documents import CHINESE, DOCS, ENGLISH, GENERATED, blocks, documents
 from tests.acceptance.docs.restarted_example import results_of
+from tests.acceptance.docs.support_model import answer
 from tests.acceptance.model_service import model_service
 from tests.windows.wine import running_program
 from wsaios import Context, Scheduler
@@ -26,6 +27,7 @@ WAITING = [
 ]
 FRAGMENTS = [block for _, block in WAITING if "Scheduler(" not in block.text and not block.file]
 TUTORIAL = DOCS / "tutorials" / "durable-agent.md"
+CHAT_TUTORIAL = DOCS / "tutorials" / "support-chat.md"
 FUNCTIONS = {
     DOCS / "how-to" / "write-a-durable-function.md": {"refund": ({"order": "A7"}, "paid 40")},
     DOCS / "how-to" / "deploy-new-code.md": {
@@ -40,7 +42,7 @@ RECIPES = {
     "delegating_support": ("Both my orders broke", "refunded 40 for B1; refunded 40 for B2", 2),
     "mailing_support": ("Mail me", "sent to approved; sent to denied", 2),
     "crediting_support": ("A voucher, and refund V1 and V2", "SORRY5", 2),
-    "chat": ("Refund C1", "refunded 40 for C1", 1),
+    "chat_support": ("Refund C1", "refunded 40 for C1", 1),
 }
 """For each handler of the agent guide: the message, the result and the number of approvals."""
 
@@ -62,7 +64,7 @@ def run_program(folder, module, calls, script=None):
 
 def test_no_example_is_left_out():
     programs = {document for document, block in WAITING if block not in FRAGMENTS}
-    assert programs == {ENGLISH, CHINESE, TUTORIAL, *PAGES, *FUNCTIONS}
+    assert programs == {ENGLISH, CHINESE, TUTORIAL, CHAT_TUTORIAL, *PAGES, *FUNCTIONS}
 
 
 @pytest.mark.parametrize("document", FUNCTIONS, ids=lambda document: document.name)
@@ -104,7 +106,7 @@ def test_the_agent_guide_and_its_recipes(tmp_path):
         "import chat, crediting, delegating, guarded, mailing, screening\nfrom support import scheduler\n"
     )
     calls = {
-        name: {"chat_id" if name == "chat" else "ticket_id": "T-1", "message": message}
+        name: {"chat" if name == "chat_support" else "ticket_id": "T-1", "message": message}
         for name, (message, _, _) in RECIPES.items()
     }
 
@@ -132,3 +134,15 @@ def test_the_agent_of_the_tutorial(tmp_path):
     results, requests = run_program(tmp_path, "support", {"support": {"message": "Please refund order A17"}})
 
     assert (results, len(requests)) == ({"support": ["Your order has been refunded.", 1]}, 2)
+
+
+@pytest.mark.slow
+def test_the_agent_of_the_chat_tutorial(tmp_path):
+    for block in blocks(CHAT_TUTORIAL):
+        if block.file:
+            (tmp_path / block.file).write_text(block.text)
+    calls = {"support": {"chat": "T-1", "message": "Please refund order A17"}}
+
+    results, requests = run_program(tmp_path, "support", calls, answer)
+
+    assert (results, len(requests)) == ({"support": ["I have refunded 400 for A17.", 1]}, 2)
