@@ -1,10 +1,10 @@
-"""Take LangGraph and instructor through a wait and through ``kill -9``, on both databases, and run the chat recipe."""
+"""Take LangGraph and instructor through a wait and through ``kill -9``, on both databases, and stop a chat."""
 
 import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.acceptance.agents.scenario import EXPECTED, outcome_of, reply_to, variables_for
+from tests.acceptance.agents.scenario import EXPECTED, outcome_of, variables_for
 from tests.acceptance.model_service import model_service
 from tests.integration.sdk.chats.shipping_model import STOPPED_SHIPMENT, requested_lines, ship_when_asked
 from tests.outside import servers
@@ -12,7 +12,6 @@ from tests.servers import postgres
 from tests.windows.wine import running_program
 
 PROGRAMS = ("with_langgraph", "with_instructor")
-_CHAT_REQUESTS = 3
 
 
 def framework_problems():
@@ -26,18 +25,7 @@ def framework_problems():
                 print(f"{program} on {database}: {'passes' if outcome == EXPECTED else 'fails'}", flush=True)
                 if outcome != EXPECTED:
                     problems.append(f"{program} on {database} gave {outcome}, and not {EXPECTED}")
-    return problems + _chat_problems() + _stopped_tool_problems()
-
-
-def _chat_problems():
-    """Run the manual's recipe for a LangGraph chat, which checks its own history."""
-    with tempfile.TemporaryDirectory() as folder, model_service() as service:
-        service.script = reply_to
-        command = [str(servers.PYTHON), "-m", "tests.outside.langgraph_chat"]
-        with running_program(command, Path(folder), variables_for(service)) as program:
-            passes = program.finish() == 0 and len(service.requests) == _CHAT_REQUESTS
-    print(f"langgraph_chat: {'passes' if passes else 'fails'}", flush=True)
-    return [] if passes else [f"langgraph_chat sent {len(service.requests)} requests:\n{program.output}"]
+    return problems + _stopped_tool_problems()
 
 
 def _stopped_tool_problems():

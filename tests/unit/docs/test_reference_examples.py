@@ -31,7 +31,8 @@ def test_the_command_line_accepts_each_command(monkeypatch):
     assert ours
     for text in ours:
         command = root
-        words = shlex.split(text.replace("\\\n", " ").removesuffix("&"), comments=True)[1:]
+        line = text.replace("\\\n", " ").removesuffix("&").partition(" > ")[0]
+        words = shlex.split(line, comments=True)[1:]
         while hasattr(command, "commands"):
             command = command.commands[words.pop(0)]
         command.make_context("wsaios", words)
