@@ -76,3 +76,15 @@ async def test_claude_costs_more_in_fast_mode_and_with_a_cache_of_one_hour(charg
     expected = bill(provider, info, {"speed": speed}, **tokens, cache_write_1h_tokens=for_an_hour)
     arguments = {"prompt": "hi", "params": {"speed": "fast", "stream": streamed}}
     assert await charged(provider, info, arguments, reply) == expected
+
+
+async def test_the_turns_before_a_fallback_cost_the_asked_models_published_price(charged):
+    provider, info = model_with("anthropic", {"speed": "fast"})
+    turn = {"input_tokens": 1000, "output_tokens": 0}
+    nothing = {"input_tokens": 0, "output_tokens": 0}
+    fallback = {"type": "fallback_message", "model": "claude-haiku-4-5", **nothing}
+    message = {"model": "claude-haiku-4-5", "stop_reason": "end_turn", "content": [{"type": "text", "text": "hello"}]}
+    iterations = [{"type": "message", "model": info.id, **turn}, {"type": "compaction", **turn}, fallback]
+    message["usage"] = nothing | {"iterations": iterations}
+    expected = bill(provider, info, {}, input_tokens=2000, output_tokens=0)
+    assert await charged(provider, info, {"prompt": "hi"}, Reply(200, message)) == expected
