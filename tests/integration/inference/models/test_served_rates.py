@@ -26,8 +26,10 @@ def charged(environment, monkeypatch):
     """Return a function that gives the cost of one call, to a local server at a provider's published prices."""
 
     async def cost(provider, info, arguments, reply):
-        price = published_price(f"https://api.{provider.id}.com/v1", info.id)
-        monkeypatch.setattr(pricing, "published_price", lambda *_: price)
+        url = f"https://api.{provider.id}.com/v1"
+        monkeypatch.setattr(
+            pricing, "published_price", lambda _url, _name, family: published_price(url, info.id, family)
+        )
         with model_service() as service:
             service.script = lambda _: reply
             async with Scheduler("sqlite:///work.db") as scheduler:
