@@ -201,7 +201,8 @@ class PreparedStep:
         if not self._element_is_row:
             return row
         item = context["item"]
-        return (item if isinstance(item, dict) else {"item": item}) | context.get(_PLACEHOLDER_TEXTS, {}) | row
+        texts = cast("dict[str, JsonValue]", context.get(_PLACEHOLDER_TEXTS, {}))
+        return (item if isinstance(item, dict) else {"item": item}) | texts | row
 
     def arguments(self, context: Context, budget: Budget | None = None) -> dict[str, Any]:
         """Return the arguments for the step's handler or model. For an `http` step, the handler is `api`.
