@@ -199,7 +199,7 @@ def test_a_name_that_is_not_text_is_refused(folder: Folder, options: tuple[str, 
 
 
 def test_an_unexpected_error_shows_its_traceback_and_exits_with_70(folder: Folder) -> None:
-    folder.write("sitecustomize.py", "import wsaios.batches.plan.planner as plan\nplan.check_rows = None\n")
+    folder.write("sitecustomize.py", "import wsaios.batches.plan.planner as plan\nplan.read_input = None\n")
     folder.write("in.csv", GOOD)
     path = os.pathsep.join([".", folder.environment().get("PYTHONPATH", "")])
     done = folder.run(*batch_arguments("in.csv", "work:shout"), PYTHONPATH=path)

@@ -218,7 +218,8 @@ async def test_a_function_that_is_suspended_for_a_model_keeps_its_key(url, monke
         tasks = [await scheduler.submit("parent", concurrency_key=key) for key in "aab"]
         for task in tasks[::2]:
             await eventually(task.status, lambda status: status.state == "pending")
-        assert ((await tasks[1].why()).cause, app.asked) == ("concurrency_key", 2)
+        await eventually(tasks[1].why, lambda why: why.cause == "concurrency_key")
+        assert app.asked == 2
         app.answer.set()
         await finish(tasks)
         ends = [(await task.status()).ended_at for task in tasks[:2]]

@@ -152,15 +152,15 @@ async def test_an_address_that_was_corrected_during_a_batch_is_no_change_for_the
     assert spare.prompts == ["milk", "tea", "water"]
 
 
-async def test_an_edited_handler_keeps_its_output_file_with_a_note_and_fills_a_new_one_afresh():
+async def test_an_edited_handler_keeps_its_output_file_only_on_request_and_fills_a_new_one_afresh():
     job = {"handler": "edited_job:ask", "id_column": "id"}
     write_job("def ask(prompt): return 'old'")
     await run(**job)
     assert await run(**job, out="copy.jsonl") == ["old", "old"]
     write_job("def ask(prompt): return 'new'")
-    listener = Listener()
-    assert await run(listener, **job) == ["old", "old"]
-    assert "the source of edited_job:ask changed" in listener.notes[0]
+    with pytest.raises(InvalidInput, match="the source of edited_job:ask changed"):
+        await run(**job)
+    assert await run(**job, resume=True) == ["old", "old"]
     assert await run(**job, out="other.jsonl") == ["new", "new"]
 
 

@@ -252,7 +252,7 @@ def test_a_role_that_owns_nothing_skips_the_migration_and_warns_once_facts_are_p
         return [message for message in caplog.messages if "replication" in message]
 
     with connect(url) as admin:
-        admin.execute(f"CREATE ROLE {role} LOGIN; GRANT USAGE ON SCHEMA {schema} TO {role}")
+        admin.execute(f"CREATE ROLE {role} LOGIN; GRANT USAGE, CREATE ON SCHEMA {schema} TO {role}")
         admin.execute(f"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA {schema} TO {role}")
         assert visit(2) == []
         admin.execute(f"CREATE PUBLICATION {schema} FOR TABLE fact WITH (publish = 'insert')")

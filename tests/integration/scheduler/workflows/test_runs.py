@@ -501,9 +501,6 @@ async def test_large_results_are_asked_from_the_ledger(site: Site) -> None:
 
 async def test_a_step_asks_for_resources_and_costs_of_its_own(site: Site) -> None:
     scheduler = await site.open()
-    await scheduler.limit(
-        Limit("handler:watched", running={"gpu": 1.0}), Limit("tenant:default", rates={"tokens": Rate(1000, 3600)})
-    )
     at_once: list[int] = []
 
     async def watched(value: int) -> int:
@@ -513,6 +510,9 @@ async def test_a_step_asks_for_resources_and_costs_of_its_own(site: Site) -> Non
         return value
 
     scheduler.add_handler("watched", watched)
+    await scheduler.limit(
+        Limit("handler:watched", running={"gpu": 1.0}), Limit("tenant:default", rates={"tokens": Rate(1000, 3600)})
+    )
     flow = Workflow("greedy")
     flow.step(
         "each",

@@ -33,7 +33,7 @@ _TRANSLATIONS: Final[tuple[Translation, ...]] = (
         asyncpg.InsufficientPrivilegeError,
         LedgerUnavailable,
         (
-            "permission denied; make the user the owner of the schema and its tables; to migrate a ledger, it needs "
+            "permission denied; make the user the owner of the schema and its tables; to migrate a ledger, grant it "
             "CREATE on the schema, and to make one, CREATE on the database"
         ),
     ),

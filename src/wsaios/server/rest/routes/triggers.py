@@ -8,7 +8,7 @@ import msgspec
 
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.costs.accounts import kind_of
-from wsaios.kernel.errors import UnknownBatch, UnknownRun, UnknownTask
+from wsaios.kernel.errors import InvalidInput, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.workflows.trigger import OnCron, Overlap, Start, TriggerSpec, TriggerView, When
 from wsaios.scheduler import requests
@@ -43,11 +43,6 @@ class Signal(Body):
     event: Filter = ""
     data: Any = None
     step: Filter = ""
-
-
-class SignalToAll(Signal):
-    """An event for the waiting steps of all runs. A global admin names the `tenant` to reach that tenant's."""
-
     tenant: Name | None = None
 
 
@@ -105,14 +100,16 @@ async def emit_event(call: Call, body: NewEvent) -> Emitted:
 
 
 @routes.add("POST", "/signals", Role.SUBMITTER, idempotent=True)
-async def signal_runs(call: Call, body: SignalToAll) -> Received:
-    """Send an event to the waiting steps of all runs, but not to triggers."""
-    return await _signal(call, 0, body, body.tenant or "")
+async def signal_runs(call: Call, body: Signal) -> Received:
+    """Send an event to the waiting steps of all runs, but not to triggers. A global admin can name a `tenant`."""
+    return await _signal(call, 0, body)
 
 
 @routes.add("POST", "/runs/{run_id}/signal", Role.SUBMITTER, idempotent=True)
 async def signal_run(call: Call, run_id: str, body: Signal) -> Received:
     """Send an event to the step of one run that waits for it, or will."""
+    if body.tenant is not None:
+        raise InvalidInput("tenant", "a run has only one tenant, so leave it out")
     return await _signal(call, number_in_path(run_id, "run"), body)
 
 
@@ -222,9 +219,9 @@ async def _state_of(call: Call, work: str) -> LastWork:
     return LastWork(task.state)
 
 
-async def _signal(call: Call, run: int, body: Signal, tenant: str = "") -> Received:
+async def _signal(call: Call, run: int, body: Signal) -> Received:
     token = token_of(call, "signal", run, body)
     request = requests.SignalOn(
-        body.event, checked(body.data, "data"), run, body.step, token, again=bool(token), tenant=tenant
+        body.event, checked(body.data, "data"), run, body.step, token, again=bool(token), tenant=body.tenant or ""
     )
     return Received(await call.guard.ask(request))
