@@ -99,6 +99,9 @@ def test_a_batch_continues_while_one_of_its_folds_is_unfinished(provider, max_co
     assert len(provider.requests) == calls
     ask(max_cost=1, examples="examples.csv", folds=2)
     assert len(provider.requests) == 7
+    for options in ({"folds": 2}, {}):
+        with pytest.raises(InvalidInput, match="encoding"):
+            ask(examples="examples.csv", **options)
 
 
 def test_a_batch_keeps_the_labels_that_ended_at_a_comma(provider):
