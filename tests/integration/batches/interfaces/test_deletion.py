@@ -196,11 +196,11 @@ async def test_the_calls_of_a_function_go_with_its_batch(ledger):
     scheduler = Scheduler(ledger)
     scheduler.add_handler("echo", lambda text: text)
 
-    @scheduler.handler(clean_up=False)
+    @scheduler.handler()
     async def inner(context: Context, text: str):
         return await context.call("echo", "echo", {"text": text})
 
-    @scheduler.handler(clean_up=False)
+    @scheduler.handler()
     async def outer(context: Context, text: str):
         await context.call("one", "inner", {"text": text})
         await context.call_many("many", "inner", [{"text": text}])
@@ -224,7 +224,7 @@ async def test_a_large_request_of_a_step_is_deleted_once_its_call_has_succeeded(
     scheduler = Scheduler(ledger)
     provider.script = lambda request: error(400, "refused") if "failing" in str(request.body) else chat("ok")
 
-    @scheduler.handler(clean_up=False)
+    @scheduler.handler()
     async def discuss(context: Context, word: str):
         return await context.call("ask", HANDLER, {"prompt": word + " word" * 250_000})
 

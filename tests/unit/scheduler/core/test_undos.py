@@ -6,15 +6,17 @@ import pytest
 
 from tests.unit.scheduler.core.cancelled_functions import act, after_a_step, end_call, records, started, suspend
 from wsaios.kernel.functions.clean_ups import NO_CLEAN_UP_TASKS, CleanUpReport
-from wsaios.kernel.functions.durable import CleanUp, Durable, StepRecord, StepWait
+from wsaios.kernel.functions.durable import KEPT, CleanUp, Durable, StepRecord, StepWait, end_of, kept_key
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import WatchStep, WriteStep
-from wsaios.kernel.ports.engine import Freed, Verdict
+from wsaios.kernel.ports.engine import Ended, Freed, Verdict
 from wsaios.kernel.ports.events import Act, Reported, Scope
+from wsaios.kernel.ports.ledger import RecordsBetween
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.stage import Stage
 from wsaios.kernel.tasks.task import Failure, NewTask, Options
 from wsaios.scheduler.core.durable.cancelled_functions import calls_of_cancelled_functions
+from wsaios.scheduler.core.tasks import control
 
 FAILURE = Failure("OSError", "the service is down")
 
@@ -45,6 +47,14 @@ def run_undos(rig, verdict=Verdict.SUCCEEDED):
 
 def facts(rig):
     return [key for key, (text, _) in rig.ledger.tables.facts.items() if key[0] == "cancelled_function" and text]
+
+
+def kept_keys(rig):
+    answers = []
+    rig.core.take((), rig.now_us)
+    rig.core.table.ask(RecordsBetween(KEPT, "", end_of(""), 100, descending=False, now_us=0), answers.append)
+    rig.step()
+    return [record.key for record in answers[0].records]
 
 
 @pytest.mark.parametrize("verdict", [Verdict.SUCCEEDED, Verdict.FAILED])
@@ -96,6 +106,56 @@ def test_a_replay_before_the_call_has_ended_keeps_the_undo_open():
     assert run_undos(rig) == ["free"]
 
 
+def test_a_replay_while_the_undos_are_being_loaded_keeps_them_open():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    act(rig, task, "cancel")
+    call_ended = Reported(None, [Ended(task, fence, Verdict.CANCELLED)])
+    rig.land(rig.launch(Act(None, "replay", Scope("task", task)), call_ended))
+    rig.land(rig.launch())
+    rig.land(rig.launch())
+    assert list(rig.ledger.tables.live) == [task]
+    act(rig, task, "cancel")
+    _, later_fence = started(rig)
+    end_call(rig, task, later_fence)
+    assert run_undos(rig) == ["free"]
+
+
+def test_a_second_cancellation_does_not_repeat_an_undo():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    act(rig, task, "cancel")
+    end_call(rig, task, fence)
+    assert run_undos(rig) == ["free"]
+    act(rig, task, "replay")
+    _, fence = started(rig)
+    act(rig, task, "cancel")
+    end_call(rig, task, fence)
+    assert not rig.ledger.tables.live
+
+
+def test_a_cancelled_task_is_kept_until_its_undo_is_submitted_and_then_keeps_that():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    act(rig, task, "cancel")
+    assert kept_keys(rig) == [kept_key(task, task)]
+    end_call(rig, task, fence)
+    [undo] = rig.ledger.tables.live
+    assert kept_keys(rig) == [kept_key(undo, task)]
+
+
+def test_the_next_task_of_an_order_key_waits_for_the_undo_of_a_child():
+    rig, parent, fence = after_a_step(order_key="seat")
+    rig.step(WatchStep("leg", parent, fence, StepWait("leg", "call", "echo"), NewTask("echo", b"{}")))
+    child, child_fence = started(rig)
+    open_undo(rig, child, child_fence, "child")
+    rig.submit(NewTask("echo", b'"next"', order_key="seat"))
+    act(rig, parent, "cancel")
+    end_call(rig, parent, fence)
+    end_call(rig, child, child_fence)
+    assert run_undos(rig) == ["child", "next"]
+
+
 def test_an_undo_waits_for_a_thread_that_has_timed_out_in_an_earlier_attempt():
     rig, task, fence = after_a_step()
     open_undo(rig, task, fence, "free")
@@ -143,6 +203,18 @@ def test_cancelling_everything_does_not_cancel_the_undos_that_it_causes():
     rig.step(Act(None, "cancel", Scope("all")))
     [undo] = rig.ledger.tables.live.values()
     assert (undo.state, undo.body.durable.undoes) == (State.RUNNING, task)
+
+
+def test_no_undo_is_submitted_while_a_cancellation_of_everything_is_under_way(monkeypatch):
+    monkeypatch.setattr(control, "_CHUNK", 1)
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    suspend(rig, task, fence)
+    end_call(rig, task, fence, CleanUpReport.FINISHED)
+    others = rig.submit(*(NewTask("absent", b"{}") for _ in range(5)))
+    rig.step(Act(None, "cancel", Scope("all")))
+    assert rig.ledger.tables.outcomes.keys() == {task, *others}
+    assert run_undos(rig) == ["free"]
 
 
 def test_an_undo_counts_for_its_task_but_is_not_under_its_cap():
