@@ -211,8 +211,10 @@ def test_no_undo_is_submitted_while_a_cancellation_of_everything_is_under_way(mo
     open_undo(rig, task, fence, "free")
     suspend(rig, task, fence)
     end_call(rig, task, fence, CleanUpReport.FINISHED)
-    others = rig.submit(*(NewTask("absent", b"{}") for _ in range(5)))
-    rig.step(Act(None, "cancel", Scope("all")))
+    others = rig.submit(*(NewTask("absent", b"{}") for _ in range(10)))
+    rig.land(rig.launch(Act(None, "cancel", Scope("all"))))
+    while rig.told and not rig.works:
+        rig.land(rig.launch())
     assert rig.ledger.tables.outcomes.keys() == {task, *others}
     assert run_undos(rig) == ["free"]
 
