@@ -45,6 +45,21 @@ async def test_flush_waits_until_the_leader_has_stored_the_changes(ledger):
         assert await client.relations.entity("blog") is not None
 
 
+async def test_a_standby_pauses_resumes_and_finishes_the_leaders_goal(ledger):
+    async with leading(ledger), Scheduler(ledger, standby=True) as standby, AsyncClient(ledger) as client:
+        goal = await client.goals.add("publish")
+        standby.goals.pause(goal)
+        await standby.flush()
+        assert (await client.goals.get(goal))["state"] == "paused"
+        await asyncio.to_thread(standby.goals.resume, goal)
+        assert (await client.goals.get(goal))["state"] != "paused"
+        await asyncio.to_thread(standby.goals.finish, goal)
+        assert (await client.goals.get(goal))["done"]
+        standby.goals.pause("unknown")
+        with pytest.raises(errors.UnknownGoal):
+            await standby.flush()
+
+
 async def test_stopping_sends_the_remaining_changes(ledger):
     async with leading(ledger) as leader:
         async with Scheduler(ledger, standby=True, grace_s=0) as standby:

@@ -45,5 +45,6 @@ def test_no_child_starts_once_a_quota_on_usage_is_used_up(served):
     run_id = ok(http.post("/runs", json={"definition": {"name": "w", "steps": steps}}), 201)["id"]
     while http.post("/runs", json={"workflow": "leaf"}).status_code != 429:
         pass
+    assert "only one tenant" in http.post(f"/runs/{run_id}/signal", json={"event": "go", "tenant": "other"}).text
     ok(http.post(f"/runs/{run_id}/signal", json={"event": "go"}))
     assert "quota stored_bytes" in finished(http, f"/runs/{run_id}")["failure"]["message"]
