@@ -3,7 +3,7 @@
 from base64 import b64decode, b64encode
 from urllib.parse import quote
 
-from tests.integration.server.service.helpers import finished, ok
+from tests.integration.server.service.helpers import events, finished, ok
 from tests.polling import until
 
 APP = ("--app", "tests.integration.server.chats.app:scheduler")
@@ -33,6 +33,11 @@ def ask(http, chat, text, files=(), **fields):
 
 def turns(http, chat, **params):
     return ok(http.get(f"{path_of(chat)}/turns", params=params))["items"]
+
+
+def first_text(http, task):
+    with http.stream("GET", f"/tasks/{task}/stream") as response:
+        return next(events(response))[1]["text"]
 
 
 def approval_of(http, task):

@@ -5,7 +5,7 @@ import json
 import pytest
 from typer.testing import CliRunner
 
-from tests.integration.server.chats.helpers import PIXEL, approval_of, ask, refund_with_edit, send, turns
+from tests.integration.server.chats.helpers import PIXEL, approval_of, ask, first_text, refund_with_edit, send, turns
 from tests.integration.server.service.helpers import ok
 from wsaios.cli.root import app
 
@@ -58,6 +58,12 @@ def test_show_prints_what_became_of_each_message(run, http):
     assert "  no result  it was not run\n  cancelled  " in last
     assert "Hello" not in last
     assert json.loads(run("show", "c", "--json").stdout) == turns(http, "c")
+
+
+def test_show_prints_the_text_of_a_stopped_turn(run, http):
+    first_text(http, send(http, "c", "think"))
+    ok(http.post("/chats/c/stop"))
+    assert "  unfinished Thinking about: think\n" in run("show", "c").stdout
 
 
 def test_batch_run_takes_the_export_as_it_is(run, http, tenant, tmp_path, monkeypatch):

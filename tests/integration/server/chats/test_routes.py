@@ -7,6 +7,7 @@ from tests.integration.server.chats.helpers import (
     PIXEL,
     approval_of,
     ask,
+    first_text,
     path_of,
     post,
     refund_with_edit,
@@ -15,11 +16,6 @@ from tests.integration.server.chats.helpers import (
 )
 from tests.integration.server.service.helpers import all_pages, events, finished, ok, problem, unique
 from wsaios.kernel.chats.turns import MAX_FILES_BYTES, MAX_TEXT_BYTES
-
-
-def first_text(http, task):
-    with http.stream("GET", f"/tasks/{task}/stream") as response:
-        return next(events(response))[1]["text"]
 
 
 @pytest.mark.parametrize("chat", ["T-1", "a/b/turns", "客户 #1?x=%2F"])
