@@ -100,14 +100,24 @@ class Eraser:
             erasure = Erasure(request.tenant)
         return await (self._count(erasure) if request.dry_run else self._erase(erasure))
 
-    async def delete_chat(self, request: requests.DeleteChat) -> Erased:
-        """Erase the turns that a chat has now."""
+    async def delete_chat(self, request: requests.DeleteChat) -> int:
+        """Erase the turns that a chat has now, and return their number.
+
+        Raises:
+            NotPossible: a turn has yet to stop. The deletion is on record, and a scheduler finishes it.
+        """
         tenant = check_chat(request.tenant, request.chat)
         listed = await self._records.get(chats.INDEX, [chats.chat_prefix(tenant, request.chat)])
         if not listed:
-            return Erased()
+            return 0
         last_task = decode(msgspec.json.decode(listed[0].value, type=ChatInfo).last_task)
-        return await self._erase(Erasure(tenant, last_task, request.chat))
+        report = await self._erase(Erasure(tenant, last_task, request.chat))
+        if not report.finished:
+            state = "not deleted yet"
+            raise NotPossible("delete", f"the chat {request.chat!r}", state, f"that leaves {report.not_erased[0]}")
+        if report.not_erased and self._log is not None:
+            self._log.warning("a deleted chat has left something behind", not_erased=report.not_erased)
+        return report.turns
 
     async def _erasure_of_task(self, task: int) -> Erasure:
         view = await self._inspector.view(task)

@@ -1,0 +1,36 @@
+"""Find the record collections that the source code uses."""
+
+import ast
+import re
+from functools import reduce
+from importlib import import_module
+from pathlib import Path
+
+import wsaios
+
+_TAKES_A_COLLECTION = re.compile(r"Record(Change|s\w*)|(Get|Scan)Records|KeyRange|sibling|writing")
+"""Every way to write records, and most ways to read them, have the collection among the first two arguments."""
+
+
+def collections_in_code():
+    root = Path(wsaios.__file__).parent
+    names = set()
+    for path in root.rglob("*.py"):
+        source = path.read_text(encoding="utf-8")
+        if "Record" not in source and "chunks" not in source:
+            continue
+        module = ".".join(path.relative_to(root.parent).with_suffix("").parts)
+        for call in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)):
+            if _TAKES_A_COLLECTION.fullmatch(ast.unparse(call.func).rpartition(".")[2]):
+                constants = (_constant(module, argument) for argument in call.args[:2])
+                names.update([value for value in constants if isinstance(value, str) and value][:1])
+    return names
+
+
+def _constant(module, node):
+    if isinstance(node, ast.Constant):
+        return node.value
+    name = ast.unparse(node)
+    if not re.fullmatch(r"(\w+\.)?_?[A-Z][A-Z_]*", name):
+        return None
+    return reduce(getattr, name.split("."), import_module(module))
