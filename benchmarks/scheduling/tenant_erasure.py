@@ -55,7 +55,7 @@ async def _fill(url: str, tasks: int) -> None:
     async with _scheduler(url) as scheduler:
         await _run_tasks(scheduler, [f"other{number % _OTHER_TENANTS}" for number in range(_REAL_TASKS)])
     copies = tasks // _REAL_TASKS
-    numbers = f"WITH RECURSIVE copy (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copy WHERE n < {copies - 1})"
+    numbers = f"WITH RECURSIVE copy (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copy WHERE n < {copies - 1})"  # noqa: S608
     script = "".join(
         f"{numbers} INSERT INTO {table} (id, {columns}) "  # noqa: S608  # constants only
         f"SELECT id - n * {_ID_STEP}, {columns} FROM copy CROSS JOIN {table} ORDER BY 1;"

@@ -10,10 +10,20 @@ from weakref import WeakSet
 import msgspec
 
 from tests.doubles.ledger_answers import SimReads, answer
-from tests.doubles.ledger_store import CommitApplier, Tables, clone, forget, forget_shards, frozen, prune
+from tests.doubles.ledger_store import (
+    CommitApplier,
+    Tables,
+    clone,
+    erase_leftovers,
+    erase_parts,
+    forget,
+    forget_shards,
+    frozen,
+    prune,
+)
 from wsaios.kernel.errors import Fenced, LedgerOwned, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import FAMILIES
-from wsaios.kernel.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState
+from wsaios.kernel.ports.ledger import Commit, Committed, Reads, ReadyAfter, RecoveryState, Removal
 from wsaios.kernel.states import State
 from wsaios.kernel.workflows.run import RunState
 
@@ -123,6 +133,19 @@ class SimLedger:
         free = [number for number in ids if number in self.tables.outcomes and number not in needed]
         forget(self.tables, free)
         return len(free)
+
+    def erase(self, removal: Removal, rows: int, held: Collection[int]) -> bool:
+        """Delete a whole removal at once. See `Ledger.erase`."""
+        self._ready()
+        if self._epoch != self.tables.epoch:
+            raise Fenced(self.name, self._epoch)
+        erase_parts(self.tables, removal)
+        for batch_id in removal.batches:
+            self.delete_batch(batch_id)
+        self.delete_tasks(removal.tasks)
+        if removal.leftovers:
+            erase_leftovers(self.tables, removal.tenant, held)
+        return True
 
     def erase_deleted(self, *, compact: bool) -> bool:
         """Do nothing: there are no files."""

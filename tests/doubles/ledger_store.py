@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from wsaios.kernel.batches.answer_index import IndexEntry
 from wsaios.kernel.errors import LedgerBroken
-from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, Payload, StageAdvance
+from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, KeyRange, Payload, Removal, StageAdvance
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.storage.record import Record
 from wsaios.kernel.tasks.task import IDEMPOTENCY_WINDOW_S, Batch, BatchState, Codec, Outcome, Shard, Task
@@ -303,6 +303,28 @@ def forget(tables: Tables, tasks: Iterable[int]) -> None:
         del tables.history[part]
     for link in [link for link in tables.links if link[0] in gone or link[1] in gone]:
         del tables.links[link]
+
+
+def erase_parts(tables: Tables, removal: Removal) -> None:
+    """Delete the records, idempotency keys, indexed answers and finished runs of a removal."""
+    work = {*removal.tasks, *removal.batches, *removal.runs}
+    runs = {run.id for run in tables.runs.values() if run.id in removal.runs and run.state >= RunState.SUCCEEDED}
+    keys = {pair for pair, row in tables.keys.items() if removal.all_keys or row.task in work}
+    tables.keys = {pair: row for pair, row in tables.keys.items() if not (pair in keys and _is_in(removal.keys, *pair))}
+    tables.records = {pair: row for pair, row in tables.records.items() if not _is_in(removal.records, *pair)}
+    tables.answers = {key: row for key, row in tables.answers.items() if key[0] not in removal.batches}
+    tables.steps = {key: row for key, row in tables.steps.items() if key[0] not in runs}
+    tables.runs = {number: row for number, row in tables.runs.items() if number not in runs}
+
+
+def _is_in(ranges: Iterable[KeyRange], collection: str, key: str) -> bool:
+    return any(collection == name and first <= key <= last for name, first, last in ranges)
+
+
+def erase_leftovers(tables: Tables, tenant: str, held: Collection[int]) -> None:
+    """Delete a tenant's unused shards."""
+    unfinished = tables.unfinished()
+    forget_shards(tables, lambda row: row.tenant == tenant and row.id not in held and row.batch not in unfinished)
 
 
 def forget_shards(tables: Tables, unneeded: Callable[[Shard], bool], limit: int | None = None) -> int:

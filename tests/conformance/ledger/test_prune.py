@@ -4,8 +4,20 @@ import pytest
 
 from tests.conformance.ledger.ledger_owner import NOW_US, LedgerOwner, batch, outcome, shard, task
 from wsaios.kernel.errors import Fenced
-from wsaios.kernel.ports.ledger import ById, Commit, DependentsOf, IdempotencyOf, IdempotencyRow, Payload, StoredTaskIds
+from wsaios.kernel.ports.ledger import (
+    ById,
+    Commit,
+    DependentsOf,
+    IdempotencyOf,
+    IdempotencyRow,
+    KeyRange,
+    Payload,
+    RecordsByKey,
+    Removal,
+    StoredTaskIds,
+)
 from wsaios.kernel.states import State
+from wsaios.kernel.storage.record import RecordChange
 
 LATER_US = NOW_US + 1_000_000
 
@@ -204,3 +216,23 @@ def test_named_tasks_are_deleted_unless_they_are_unfinished_or_needed(owner: Led
     owner.write(releases=[2])
     assert owner.ledger.delete_tasks([1, 2, 4, 5]) == 1
     assert _left(owner) == [2, 3]
+
+
+def test_a_removal_is_erased_in_parts_and_nothing_beside_it(owner: LedgerOwner) -> None:
+    _ended(owner, 1, 2)
+    owner.add(task(3))
+    pairs = (("ann", "b"), ("ann", "c"), ("ann", "z"), ("bob", "b"))
+    owner.write(
+        records=[RecordChange(collection, key, b"1") for collection in ("x", "y") for key in "abcde"],
+        keys=[
+            IdempotencyRow(*pair, number, "", 2 * LATER_US) for pair, number in zip(pairs, (1, 2, 1, 1), strict=True)
+        ],
+    )
+    removal = Removal("ann", [KeyRange("x", "b", "d")], tasks=[1, 3], keys=[KeyRange("ann", "a", "d")])
+    assert any(owner.ledger.erase(removal, 2, ()) for _ in range(2))
+    reads = owner.ledger.reads()
+    assert _left(owner) == [2]
+    for collection, left in (("x", "ae"), ("y", "abcde")):
+        records = reads.asked(RecordsByKey(collection, tuple("abcde"), 0)).records
+        assert sorted(record.key for record in records) == list(left)
+    assert {(row.tenant, row.key) for row in reads.asked(IdempotencyOf(pairs, NOW_US)).keys} == set(pairs[1:])

@@ -10,7 +10,8 @@ NOT_COVERED: Final = (
     "backups and copies of the ledger, output files, log files and traces",
     "what model providers, callbacks and your own tools have received",
     "fragments in the files of a PostgreSQL ledger, or of a SQLite ledger above 128 MiB, until those are rewritten",
-    "usage, quotas, API keys, the audit log and the shared state, which stay on purpose",
+    "the audit log, which has the names of triggers, goals, chats and events",
+    "usage, quotas, limits, API keys and the shared state, which stay on purpose",
 )
 
 

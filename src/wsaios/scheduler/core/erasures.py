@@ -6,6 +6,7 @@ from wsaios.kernel.ports.events import ForgetErased
 from wsaios.scheduler.core.durable.functions import Functions
 from wsaios.scheduler.core.goal_loop import GoalLoop
 from wsaios.scheduler.core.state.task_table import TaskTable
+from wsaios.scheduler.core.triggers.events import UNDELIVERED
 from wsaios.scheduler.core.workflows.catalog import Catalog
 
 
@@ -35,11 +36,12 @@ class Erasures:
         return self._catalog.published_by(tenant)
 
     def forget(self, event: ForgetErased) -> None:
-        """Delete goals and published workflows, and let go of the unused shards, which hold concurrency keys."""
+        """Delete goals, workflows and events, and let go of the unused shards, which hold concurrency keys."""
         if not all(self._goal_loop is not None and self._goal_loop.remove(goal) for goal in event.goals):
             self._table.reply(event.token, value=False)
             return
         for name in event.workflows:
             self._catalog.remove(name)
+        self._table.commit.facts += [(UNDELIVERED, str(event_id), None) for event_id in event.events]
         self._evict_shards()
         self._table.reply(event.token, value=True)

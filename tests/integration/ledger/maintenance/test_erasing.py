@@ -166,3 +166,14 @@ def test_on_postgres_the_command_says_what_the_operator_must_do(wsaios, ledger):
 
     asyncio.run(create())
     assert "VACUUM FULL" in wsaios("ledger", "prune", "--ledger", ledger)
+
+
+def test_the_erase_command_counts_and_needs_a_confirmation(wsaios):
+    with Client() as client:
+        client.submit("echo", {"text": "PRIVATE"}, tenant="ann")
+    erase = ("erase", "--tenant", "ann")
+    assert "would erase 1 task" in wsaios(*erase, "--dry-run")
+    assert "--yes" in wsaios(*erase, status=2)
+    assert json.loads(wsaios(*erase, "--dry-run", "--json"))["tasks"] == 1
+    assert "not covered: backups" in wsaios(*erase, "--yes")
+    assert holding("PRIVATE") == []

@@ -10,6 +10,8 @@ import wsaios
 
 _TAKES_A_COLLECTION = re.compile(r"Record(Change|s\w*)|(Get|Scan)Records|KeyRange|sibling|writing")
 """Every way to write records, and most ways to read them, have the collection among the first two arguments."""
+_DESCRIBED = re.compile(r'^\w+: Final = "([\w.]+)"\n"""The (?:record )?collection ', re.MULTILINE)
+"""A constant that says that it is one. It may reach those calls only through a variable."""
 
 
 def collections_in_code():
@@ -17,6 +19,7 @@ def collections_in_code():
     names = set()
     for path in root.rglob("*.py"):
         source = path.read_text(encoding="utf-8")
+        names.update(_DESCRIBED.findall(source))
         if "Record" not in source and "chunks" not in source:
             continue
         module = ".".join(path.relative_to(root.parent).with_suffix("").parts)

@@ -10,7 +10,8 @@ import asyncpg
 _FILES_WITH = """
 import pathlib, sys
 path = pathlib.Path(sys.argv[1])
-print(*(file.name for file in path.parent.glob(path.name + "*") if file.is_file() and sys.argv[2].encode() in file.read_bytes()))
+files = [file for file in path.parent.glob(path.name + "*") if file.is_file()]
+print(*(file.name for file in files if sys.argv[2].encode() in file.read_bytes()))
 """
 
 
@@ -56,5 +57,5 @@ async def places_with(url, word):
     if url.startswith("sqlite"):
         # Closing the file in this process would release the locks of a scheduler in it.
         command = [sys.executable, "-IS", "-c", _FILES_WITH, url.removeprefix("sqlite:///"), word]
-        places.update(subprocess.run(command, capture_output=True, text=True, check=True).stdout.split())  # noqa: ASYNC221
+        places.update(subprocess.run(command, capture_output=True, text=True, check=True).stdout.split())
     return places

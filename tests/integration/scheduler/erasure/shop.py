@@ -1,4 +1,7 @@
-"""An application that stores a customer's word in every way it can. The models' server is at ``MODEL_URL``."""
+"""An application that stores a customer's word in every way it can. The models' server is at ``MODEL_URL``.
+
+What the audit log quotes is called ``TENANTsname`` instead.
+"""
 
 import asyncio
 import os
@@ -15,7 +18,7 @@ PNG = b"\x89PNG\r\n\x1a\n"
 
 
 def echo(context: Context, text: str = "") -> str:
-    context.logger.info(f"got {text}")
+    context.logger.info(text)
     return text
 
 
@@ -64,6 +67,11 @@ def score(text: str) -> dict:
     return {"text": text, "score": 1}
 
 
+class Silent:
+    async def generate(self, inputs):
+        await asyncio.Event().wait()
+
+
 def build(url=None):
     scheduler = Scheduler(url, keep_requests=True, grace_s=0)
     for handler in (echo, hold, order, clean_up, support, score):
@@ -72,6 +80,7 @@ def build(url=None):
     price = {"input": 1000, "output": 1000}
     scheduler.add_model("chat", base_url=os.environ["MODEL_URL"], cache=True, price=price)
     scheduler.add_model("native", base_url=os.environ["MODEL_URL"], price=price)
+    scheduler.add_model("silent", Silent)
     return scheduler
 
 
@@ -128,21 +137,23 @@ async def add_runs(client, tenant, word):
 
 async def add_triggers(client, tenant, word):
     text = {"text": word}
-    await client.triggers.at(datetime.now(UTC) + timedelta(days=1), "echo", text, name=f"at-{word}", tenant=tenant)
-    await client.triggers.on_event(word, "echo", text, name=f"on-{word}", tenant=tenant)
-    await client.emit(word, text, tenant=tenant)
-    await eventually(lambda: client.triggers.get(f"on-{word}"), lambda view: view.fired)
+    await client.triggers.at(
+        datetime.now(UTC) + timedelta(days=1), "echo", text, name=f"at-{tenant}sname", tenant=tenant
+    )
+    await client.triggers.on_event(f"{tenant}sname", "echo", text, name=f"on-{tenant}sname", tenant=tenant)
+    await client.emit(f"{tenant}sname", text)
+    await eventually(lambda: client.triggers.get(f"on-{tenant}sname"), lambda view: view.fired)
 
 
 async def add_goal(ask, tenant, word):
     strategies = [{"actions": ["score"], "params": {"text": [word, f"other {word}"]}}]
     options = {"metric": "feedback.rank + result.score", "feedback": True, "strategies": strategies}
-    goal = await ask(requests.AddGoal(word, None, 3600, tenant, options))
+    goal = await ask(requests.AddGoal(f"{tenant}sname", None, 3600, tenant, options))
     await eventually(lambda: ask(requests.GoalCycles(goal["id"], 0, 1)))
 
 
 async def add_chat(client, tenant, word, name=None):
-    chat = client.chat("support", name or word, tenant=tenant)
+    chat = client.chat("support", name or f"{tenant}sname", tenant=tenant)
     await (await chat.send(word, files=[(f"{word}.png", PNG + word.encode() * 99)], idempotency_key=word)).result()
     edited = await chat.send(f"refund {word}")
     await edited.signal(await open_wait(edited), {"approved": True, "arguments": {"reason": f"edited {word}"}})

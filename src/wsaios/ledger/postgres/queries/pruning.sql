@@ -141,11 +141,11 @@ DELETE FROM step USING (
 DELETE FROM run WHERE id = ANY (:ids::bigint[]) AND state >= 6;
 
 -- name: keys_erase
--- Delete an owner's idempotency keys: all of them, or those of some work.
--- Parameters: owner, all_keys, ids, limit
+-- Delete an owner's idempotency keys in a range: all of them, or those of some work.
+-- Parameters: owner, first, last, all_keys, ids, limit
 DELETE FROM idempotency WHERE (tenant, key) IN (
-    SELECT tenant, key FROM idempotency WHERE tenant = :owner::bytea AND (:all_keys::boolean OR task = ANY (:ids::bigint[]))
-    LIMIT :limit::bigint FOR UPDATE SKIP LOCKED
+    SELECT tenant, key FROM idempotency WHERE tenant = :owner::bytea AND key BETWEEN :first::bytea AND :last::bytea
+    AND (:all_keys::boolean OR task = ANY (:ids::bigint[])) LIMIT :limit::bigint FOR UPDATE SKIP LOCKED
 );
 
 -- name: fact_log_erase

@@ -114,10 +114,11 @@ DELETE FROM step WHERE run IN (SELECT value FROM json_each(:ids)) AND (run, numb
 DELETE FROM run WHERE id IN (SELECT value FROM json_each(:ids)) AND state >= 6;
 
 -- name: keys_erase
--- Delete an owner's idempotency keys: all of them, or those of some work.
--- Parameters: owner, all_keys, ids: [id, …], limit
+-- Delete an owner's idempotency keys in a range: all of them, or those of some work.
+-- Parameters: owner, first, last, all_keys, ids: [id, …], limit
 DELETE FROM idempotency WHERE tenant = :owner AND key IN (
-    SELECT key FROM idempotency WHERE tenant = :owner AND (:all_keys OR task IN (SELECT value FROM json_each(:ids))) LIMIT :limit
+    SELECT key FROM idempotency WHERE tenant = :owner AND key BETWEEN :first AND :last
+    AND (:all_keys OR task IN (SELECT value FROM json_each(:ids))) LIMIT :limit
 );
 
 -- name: fact_log_erase

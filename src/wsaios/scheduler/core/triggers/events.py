@@ -25,7 +25,7 @@ The `task` field of such a key holds the event's id.
 """
 MAX_FILTER_STEPS: Final = 10_000_000
 """The most that a tenant's trigger filters may cost for one event, in expression cost units: about half a second."""
-_UNDELIVERED: Final = "event"
+UNDELIVERED: Final = "event"
 """Fact component for events accepted by a leader that cannot fire triggers. The next leader that can delivers them."""
 
 
@@ -89,7 +89,7 @@ class Events:
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
         """Queue the stored events that a previous leader could not deliver."""
-        stored = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == _UNDELIVERED]
+        stored = [msgspec.convert(value, EmittedEvent) for component, _, value in facts if component == UNDELIVERED]
         for event in sorted(stored, key=lambda event: event.id):
             if self._can_fire or not event.heard:
                 self._queue.append(PendingEvent(event, None))
@@ -179,9 +179,9 @@ class Events:
         facts = self._table.commit.facts
         if not self._can_fire:
             stored = msgspec.structs.replace(event, heard=event.heard or bool(self.listeners))
-            facts.append((_UNDELIVERED, str(event.id), msgspec.to_builtins(stored)))
+            facts.append((UNDELIVERED, str(event.id), msgspec.to_builtins(stored)))
         elif pending.stored:
-            facts.append((_UNDELIVERED, str(event.id), None))
+            facts.append((UNDELIVERED, str(event.id), None))
 
     def _reply(self, pending: PendingEvent, error: Exception | None = None) -> None:
         for token in pending.tokens:

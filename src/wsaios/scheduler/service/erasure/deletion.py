@@ -20,8 +20,6 @@ from wsaios.kernel.ports.ledger import KeyRange, RecordsByKey, RecordsUnder, Rem
 from wsaios.kernel.storage import blobs, openai_records
 from wsaios.kernel.storage.chunks import tenant_key
 from wsaios.kernel.storage.record import AUDITED_VALUES, CACHED_BY_BATCH, MODEL_CACHE, Record, RecordChange
-from wsaios.scheduler.core.tasks.admission import RUN
-from wsaios.scheduler.core.tasks.batch_keys import BATCH
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.erasure import places
 from wsaios.scheduler.service.erasure.scope import Scope
@@ -55,7 +53,7 @@ class Deletion:
         self._reads = reads
         self._records = records
         self._pruning = pruning
-        self._key_owners = (scope.tenant, RUN + scope.tenant, BATCH + scope.tenant)
+        self._keys = [*places.keys_of_tenant(scope.tenant), places.KEYS_OF_FIRINGS]
         self._has_found_tasks = False
 
     async def run(self) -> bool:
@@ -86,12 +84,12 @@ class Deletion:
         await self._erase_linked(TEXTS_BY_WORK, f"{name}/", STORED_TEXTS)
         if kind_of(name) == "run":
             run = decode(name, "run")
-            removal = Removal(self._tenant, places.of_run(run), runs=[run], key_owners=self._key_owners)
+            removal = Removal(self._tenant, places.of_run(run), runs=[run], keys=self._keys)
         else:
             batch = decode(name, "batch")
             await self._erase_linked(CACHED_BY_BATCH, f"{batch}/", MODEL_CACHE)
             ranges = [*places.of_batch(batch), places.under(OWNERS, owner_prefix(self._tenant, batch))]
-            removal = Removal(self._tenant, ranges, batches=[batch], key_owners=self._key_owners)
+            removal = Removal(self._tenant, ranges, batches=[batch], keys=self._keys)
         await self._pruning.erase(removal, _ROWS)
 
     async def _delete_tasks(self, views: list[TaskView]) -> None:
@@ -103,7 +101,7 @@ class Deletion:
             await self._note_blobs([*uses, *await self._under(blobs.USES, [f"{task}/" for task in ids])])
             await self._erase_owned([owner_prefix(self._tenant, task) for task in ids])
         ranges = [place for task in ids for place in places.of_task(self._tenant, task)]
-        await self._pruning.erase(Removal(self._tenant, ranges, tasks=ids, key_owners=self._key_owners), _ROWS)
+        await self._pruning.erase(Removal(self._tenant, ranges, tasks=ids, keys=self._keys), _ROWS)
         self._report.tasks += len(ids) - len(await self._reads.tasks_by_id(ids))
 
     async def _delete_turns(self) -> None:
@@ -139,7 +137,8 @@ class Deletion:
         for file_id in await gateway_files(scope):
             await self._erase(places.of_gateway_file(file_id), _CHUNKS)
         await self._erase([places.under(blobs.CHUNKS, prefix)], _CHUNKS)
-        removal = Removal(self._tenant, places.of_tenant(self._tenant), key_owners=self._key_owners, all_keys=True)
+        keys = places.keys_of_tenant(self._tenant)
+        removal = Removal(self._tenant, places.of_tenant(self._tenant), keys=keys, all_keys=True)
         await self._pruning.erase(removal, _ROWS)
 
     async def _note_blobs(self, uses: Sequence[Record]) -> None:

@@ -17,6 +17,8 @@ from wsaios.kernel.storage.chunks import STORED, tenant_key
 from wsaios.kernel.storage.record import TRANSIENT_RESULTS
 from wsaios.kernel.tasks.lock import LOCKS
 from wsaios.kernel.tasks.task_log import LOGGED, LOGS
+from wsaios.scheduler.core.tasks.admission import CLIENT, RUN
+from wsaios.scheduler.core.tasks.batch_keys import BATCH
 from wsaios.scheduler.core.tasks.kept_answers import KEPT_ANSWERS
 from wsaios.scheduler.core.workflows.run_traces import RUN_TRACES
 
@@ -44,6 +46,15 @@ def under(collection: str, prefix: str) -> KeyRange:
 def only(collection: str, key: str) -> KeyRange:
     """Return one record."""
     return KeyRange(collection, key, key)
+
+
+KEYS_OF_FIRINGS = under(CLIENT, "trigger ")
+"""The idempotency keys with which the triggers of all tenants have started work. Each has its trigger's name."""
+
+
+def keys_of_tenant(tenant: str) -> list[KeyRange]:
+    """Return the idempotency keys of a tenant's tasks, runs and batches."""
+    return [under(kind + tenant, "") for kind in ("", RUN, BATCH)]
 
 
 def of_tenant(tenant: str) -> list[KeyRange]:

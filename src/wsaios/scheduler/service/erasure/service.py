@@ -20,13 +20,15 @@ from wsaios.kernel.erasure.owners import OWNERS, UNOWNED_ANSWERS
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible, Unacknowledged
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.events import ForgetErased
-from wsaios.kernel.ports.ledger import Removal
+from wsaios.kernel.ports.ledger import FactsOf, Removal
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reports.views import moment
 from wsaios.kernel.storage.chunks import tenant_key
 from wsaios.kernel.storage.record import MODEL_CACHE, RecordChange
 from wsaios.kernel.tasks.lock import SERVER_TENANT
+from wsaios.kernel.workflows.trigger import EmittedEvent
 from wsaios.scheduler import requests
+from wsaios.scheduler.core.triggers.events import UNDELIVERED
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
 from wsaios.scheduler.service.erasure.deletion import Deletion, count_files, count_turns
@@ -113,8 +115,8 @@ class Eraser:
         last_task = decode(msgspec.json.decode(listed[0].value, type=ChatInfo).last_task)
         report = await self._erase(Erasure(tenant, last_task, request.chat))
         if not report.finished:
-            state = "not deleted yet"
-            raise NotPossible("delete", f"the chat {request.chat!r}", state, f"that leaves {report.not_erased[0]}")
+            hint = f"not erased: {report.not_erased[0]}"
+            raise NotPossible("delete", f"the chat {request.chat!r} now", "still stopping", hint)
         if report.not_erased and self._log is not None:
             self._log.warning("a deleted chat has left something behind", not_erased=report.not_erased)
         return report.turns
@@ -225,13 +227,19 @@ class Eraser:
         await save()
         goals = sorted(name for name in scope.progress.work if kind_of(name) == "goal")
         workflows = self._workflows_of(scope.tenant) if is_whole_tenant else []
-        if not await post(self._loop, lambda token: ForgetErased(token, goals, workflows)):
+        events = await self._undelivered_events(scope.tenant) if is_whole_tenant else []
+        if not await post(self._loop, lambda token: ForgetErased(token, goals, workflows, events)):
             return "a goal has yet to end its cycle"
         report.workflows += len(workflows)
         if not await Deletion(scope, report, save, self._reads, self._records, self._pruning).run():
             return "there are more tasks to delete"
         await self._pruning.erase(Removal(scope.tenant, leftovers=True), _ROWS)
         return ""
+
+    async def _undelivered_events(self, tenant: str) -> list[int]:
+        """Return the events that were emitted for a tenant while no scheduler was running."""
+        stored = msgspec.convert((await self._reads.asked(FactsOf(UNDELIVERED))).facts, list[EmittedEvent])
+        return [event.id for event in stored if event.tenant == tenant]
 
     async def _unreachable_answers(self, tenant: str, *, has_pruned_turns: bool) -> list[str]:
         """Name the cached answers that may belong to the erased work, although no link says so."""

@@ -1,0 +1,142 @@
+"""What an erasure covers, what it leaves to others, and how one asks for it."""
+
+import asyncio
+import threading
+
+import pytest
+
+from tests.integration.scheduler.erasure import contents, shop
+from tests.integration.server.access.service import started
+from tests.polling import eventually
+from wsaios import AsyncClient, Client, Erased
+from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownTask
+from wsaios.kernel.storage.blobs import Blob
+from wsaios.scheduler import requests
+from wsaios.scheduler.service.erasure import service
+from wsaios.scheduler.service.storage.blobs import PART_BYTES
+
+SQLITE = "sqlite:///work.db"
+
+
+async def test_a_task_goes_with_all_that_it_started_after_its_undo_has_run(url, provider):
+    undone = []
+    scheduler = shop.build(url)
+
+    @scheduler.handler()
+    def release(text: str) -> None:
+        undone.append(text)
+
+    @scheduler.handler()
+    async def reserve(context: shop.Context, text: str) -> None:
+        await context.call("ask", "model/chat", {"prompt": text})
+        async with context.on_cancel("undo", "release", {"text": text}):
+            await context.wait_for("never")
+
+    async with scheduler:
+        erased, kept = [await scheduler.submit("reserve", {"text": word}) for word in ("firstword", "secondword")]
+        await asyncio.gather(shop.open_wait(erased), shop.open_wait(kept))
+        assert await scheduler.erase(task=erased, dry_run=True) == Erased(tasks=2)
+        assert await scheduler.erase(task=erased) == Erased(tasks=3)
+        assert undone == ["firstword"]
+        assert await contents.places_with(url, "firstword") == set()
+        assert {"model_cache", "payload"} <= await contents.places_with(url, "secondword")
+        with pytest.raises(UnknownTask):
+            await erased.status()
+
+
+async def test_a_part_of_other_work_is_refused():
+    async with shop.build(SQLITE) as scheduler:
+        await (await scheduler.submit_many("echo", [{}])).wait()
+        await (await scheduler.chat("support", "ticket").send("hello")).result()
+        tasks = await scheduler.tasks()
+        assert len(tasks) == 3
+        for task in tasks:
+            with pytest.raises(NotPossible, match=r"a part of|a turn of"):
+                await scheduler.erase(task=task.id)
+
+
+@pytest.mark.parametrize("options", [{}, {"tenant": ""}, {"tenant": "wsaios:server"}, {"tenant": "a", "dry_run": "no"}])
+async def test_bad_input_erases_nothing(options):
+    async with shop.build(SQLITE) as scheduler:
+        await scheduler.submit("echo", tenant="a")
+        with pytest.raises(InvalidInput):
+            await scheduler.erase(**options)
+        assert len(await scheduler.tasks()) == 1
+
+
+async def test_a_deleted_chat_leaves_no_word_but_a_file_that_another_chat_has(url):
+    photo = ("a.png", shop.PNG + b"shared")
+    async with shop.build(url) as scheduler:
+        chat = await shop.add_chat(scheduler, "ann", "firstword")
+        await chat.send("queued", files=[photo])
+        other = scheduler.chat("support", "other", tenant="ann")
+        await (await other.send("hello", files=[photo])).result()
+        assert await chat.delete() == 4
+        assert await contents.places_with(url, "firstword") == set()
+        (turn,) = await other.turns()
+        assert await other.read_file(turn, turn.files[0]) == photo[1]
+
+
+@pytest.mark.parametrize("uploader", ["anna", "ann"], ids=["another tenant", "another chat"])
+async def test_an_identical_file_that_is_being_uploaded_stays(url, uploader):
+    blob = Blob.of(shop.PNG + b"x" * PART_BYTES)
+    async with shop.build(url) as scheduler, AsyncClient(url) as client:
+        chat = client.chat("support", "ticket", tenant="ann")
+        await (await chat.send("look", files=[("a.png", blob.data)])).result()
+        await client.asked(requests.PutBlob(uploader, blob.name, 0, blob.data[:PART_BYTES]))
+        if uploader == "ann":
+            await chat.delete()
+        else:
+            assert (await scheduler.erase(tenant="ann")).files == 1
+        assert await client.asked(requests.PutBlob(uploader, blob.name, PART_BYTES, blob.data[PART_BYTES:]))
+        assert ("blobs.last_used", f"{uploader}\x1f{blob.name}") in await contents.records(url)
+
+
+async def test_code_that_still_runs_is_reported_and_erased_later(monkeypatch):
+    monkeypatch.setattr(service, "WAIT_S", 0.2)
+    running = threading.Event()
+    may_end = threading.Event()
+    scheduler = shop.build(SQLITE)
+
+    @scheduler.handler()
+    def stubborn(text: str) -> str:
+        running.set()
+        may_end.wait(60)
+        return text
+
+    async with scheduler:
+        task = await scheduler.submit("stubborn", {"text": "annsword"}, tenant="ann")
+        await eventually(running.is_set)
+        report = await scheduler.erase(tenant="ann")
+        may_end.set()
+        assert not report.finished
+        assert task.id in report.not_erased[0]
+        await eventually(lambda: contents.places_with(SQLITE, "annsword"), lambda places: not places)
+
+
+async def test_a_client_erases_without_a_scheduler(url):
+    async with shop.build(url) as scheduler:
+        await shop.add_batches(scheduler, "ann", "annsword")
+        await shop.add_triggers(scheduler, "ann", "annsword")
+
+    def erase():
+        with Client(url) as client:
+            client.submit("echo", {"text": "annsword"}, tenant="ann")
+            client.emit("paid", "annsword", tenant="ann")
+            client.emit("paid", "bobsword", tenant="bob")
+            return client.erase(tenant="ann")
+
+    assert await asyncio.to_thread(erase) == Erased(tasks=8, batches=2, triggers=2)
+    assert await contents.places_with(url, "annsword") == set()
+    assert "fact event" in await contents.places_with(url, "bobsword")
+
+
+async def test_only_an_admin_erases_a_tenant_and_the_audit_log_says_so():
+    async with started(SQLITE) as served:
+        task = await served.a.submit()
+        with pytest.raises(Forbidden, match="admin"):
+            await served.a.erase(tenant="a")
+        assert await served.a.erase(task=task) == Erased(tasks=1)
+        await served.a.submit()
+        assert await served.user("a", "admin").erase(tenant="a") == Erased(tasks=1)
+        assert "audit" in await contents.places_with(SQLITE, '"action":"erase","target":"tenant a"')
