@@ -121,6 +121,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
         "send_chat_message": ({"handler": "echo", "text": "Hello", "tenant": tenant}, {403}),
         **dict.fromkeys(("list_chat_turns", "stop_chat", "delete_chat"), (None, {200})),
+        "erase": ({"tenant": tenant}, {403}),
         "flush": (None, {204}),
         "list_alerts": (None, {403}),
         "list_config_versions": (None, {403}),
