@@ -186,3 +186,28 @@ async def test_parallel_questions_with_one_event_each_get_their_own_answer(sched
     await task.signal(first.step, "for a")
 
     assert await task.result(LIMIT_S) == ["for a", "for b"]
+
+
+async def test_an_unread_answer_to_a_discarded_question_does_not_answer_the_next_one_with_its_name(scheduler):
+    amounts = [5, 50]
+
+    async def ask(context: Context):
+        if not amounts:
+            raise GiveUp("no amounts")
+        return [await context.wait_for("approval", show=amount) for amount in amounts]
+
+    scheduler.add_handler("ask", ask)
+    task = await scheduler.submit("ask")
+    await task.signal("approval", "for 5")
+    await has_step(task, "approval#2", "waiting")
+    await suspended(task)
+    amounts.clear()
+    await task.signal("approval#2", "for 50")
+    with pytest.raises(TaskFailed, match="no amounts"):
+        await task.result(LIMIT_S)
+
+    amounts += [5, 5000]
+    await scheduler.replay(task.id, from_step="approval#2")
+    await open_waits(scheduler)
+    await task.signal("approval#2", "for 5000")
+    assert await task.result(LIMIT_S) == ["for 5", "for 5000"]

@@ -58,7 +58,7 @@ async def test_the_tool_runs_with_the_edited_values_as_their_types(scheduler):
     "editable, extra, message",
     [
         (["amount"], {"amount": 40}, "but not 'amount'"),
-        (["amount"], {"arguments": {"amount": 40, "order": "B2"}}, "'order' of pay can't be edited"),
+        (["amount"], {"arguments": {"amount": 40, "order": "B2"}}, "'order' of pay can't be edited.*: 'amount'"),
         (["amount"], {"arguments": [40]}, "must be an object"),
         ([], {"arguments": {"amount": 40}}, "editable arguments: none"),
     ],
