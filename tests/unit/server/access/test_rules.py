@@ -162,3 +162,11 @@ async def test_live_text_is_not_read_if_one_of_the_tasks_is_another_tenants():
     foreign = TextCursor(own.task + 1)
     assert await guard.ask(requests.ReadTexts([own, foreign], 0)) == [None, TextPage(foreign, state=UNKNOWN_TASK)]
     assert not server.received(requests.ReadTexts)
+
+
+@pytest.mark.parametrize("role, tenant", [("operator", "a"), ("admin", "b")])
+async def test_only_its_own_admin_may_erase_a_tenant(role, tenant):
+    server = Guarded()
+    with pytest.raises(Forbidden):
+        await server.guard(role, tenant).ask(requests.Erase(tenant="a"))
+    assert not server.received(requests.Erase)

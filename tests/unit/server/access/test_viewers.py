@@ -5,10 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.unit.server.access.guards import Guarded
 from wsaios.kernel.errors import Forbidden, UnknownRun
 from wsaios.kernel.ids import encode
 from wsaios.kernel.reports.views import Status
-from wsaios.scheduler.requests import ResultOf
+from wsaios.kernel.tasks.live_text import TextCursor, TextPage
+from wsaios.scheduler.requests import OverviewOf, ResultOf
 from wsaios.server.access.viewers import Inputless
 
 TASK = encode(1)
@@ -18,12 +20,12 @@ RUN = encode(4, "run")
 STEP_OF_RUN = encode(4)
 
 
-def caller_with(parents, batch):
+def caller_with(parents, batch, chat=None):
     async def status(kind, number):
         work = encode(number, kind)
         if work not in parents:
             raise UnknownRun(work)
-        return SimpleNamespace(parent=parents[work], batch=batch if work == TASK else None, chat=None)
+        return SimpleNamespace(parent=parents[work], batch=batch if work == TASK else None, chat=chat)
 
     return SimpleNamespace(status=status)
 
@@ -51,3 +53,24 @@ async def test_the_result_and_the_thinking_of_work_below_a_task_are_hidden(paren
             await inputless.task_result(b"42")
     else:
         assert await inputless.task_result(b"42") == b"42"
+
+
+async def test_the_reply_of_a_chats_turn_is_hidden():
+    inputless = Inputless(caller_with({TASK: None}, None, chat="support"), ResultOf(1))
+    with pytest.raises(Forbidden, match="needs the role submitter"):
+        await inputless.task_result(b"42")
+
+
+async def test_a_goal_is_shown_without_its_strategies():
+    goal = {"options": {"strategies": [{"params": {"customer": "Ann"}}], "priority": 1}, "best": None}
+    assert await Inputless(None, None).goals([goal]) == [{"options": {"priority": 1}, "best": None}]
+
+
+async def test_missing_and_empty_pages_of_text_need_no_look_up():
+    pages = [None, TextPage(TextCursor(1))]
+    assert await Inputless(None, None).texts(pages) == pages
+
+
+async def test_a_viewer_gets_an_answer_that_needs_no_filter():
+    server = Guarded()
+    assert await server.guard("viewer").ask(OverviewOf()) is server.overview
