@@ -201,7 +201,8 @@ class BlockingContext:
 
     def history(self, api: Api, *, last: int | None = None) -> list[Any]:
         """Return the chat of this turn as messages; see `Context.history`."""
-        return self._wait(self._context.history(api, last=last))
+        messages: list[Any] = self._wait(self._context.history(api, last=last))
+        return messages
 
     def sleep(self, name: str, seconds: float) -> None:
         """Sleep as a step; see `Context.sleep`."""

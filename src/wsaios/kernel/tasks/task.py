@@ -6,7 +6,6 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from wsaios.kernel.chats.turns import NewMessage
 from wsaios.kernel.costs.accounts import Lineage
 from wsaios.kernel.costs.prices import PriceList
 from wsaios.kernel.costs.usage import Spend
@@ -487,7 +486,8 @@ class NewTask(msgspec.Struct, array_like=True):
     lineage: Lineage | None = None
     hints: bytes = b""
     order_key: str = ""
-    message: NewMessage | None = None
+    message: bytes = b""
+    """For the turn of a chat, its `NewMessage` as JSON."""
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True):

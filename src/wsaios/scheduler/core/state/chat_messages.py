@@ -19,8 +19,9 @@ INTERRUPTS: Final = "chats.interrupts"
 """The fact component that stores `TaskTable.interrupted_below`."""
 
 
-def store_message(table: TaskTable, task: Task, new: NewTask, message: NewMessage) -> None:
+def store_message(table: TaskTable, task: Task, new: NewTask) -> None:
     """Make a new task a turn of its chat. If the message interrupts, `Chats` then cancels the earlier turns."""
+    message = msgspec.json.decode(new.message, type=NewMessage)
     commit = table.commit
     task.body.durable = Durable(chat=message.chat)
     now = moment(table.now_us)
