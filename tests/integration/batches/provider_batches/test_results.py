@@ -16,6 +16,7 @@ from tests.integration.batches.provider_batches.helpers import (
     submit,
     view_with,
 )
+from tests.integration.scheduler.erasure import contents
 from tests.polling import eventually
 from wsaios import Scheduler
 from wsaios.definitions.fields import schema_of_fields
@@ -169,6 +170,19 @@ async def test_a_deleted_batch_leaves_no_answer_in_the_cache(openai, tmp_path):
         await scheduler.delete_batch(view.id)
     await run(rows_of(2))
     assert sorted(openai.billed_prompts.values()) == [2, 2]
+
+
+async def test_an_erasure_takes_the_tenants_rows_back_from_the_provider(openai, tmp_path):
+    configure(tmp_path, "cache = true\n")
+    async with Scheduler(LEDGER) as scheduler:
+        await finished(scheduler, await submit(scheduler, [{"prompt": "annsword"}], tenant="ann"))
+        openai.outcomes = ["stall"]
+        await submit(scheduler, [{"prompt": "annsword again"}], tenant="ann")
+        await eventually(lambda: len(openai.jobs) == 2)
+        report = await scheduler.erase(tenant="ann")
+        assert (report.batches, report.not_erased) == (2, [])
+        assert not openai.stored
+        assert await contents.places_with(LEDGER, "annsword") == set()
 
 
 async def test_tenants_do_not_share_a_batch(openai):

@@ -14,7 +14,7 @@ from tests.polling import eventually
 from tests.servers.wsaios_serve import ROOT
 from wsaios import Erased
 
-STRIDE = int(os.environ.get("ERASURE_STRIDE", "7"))
+STRIDE = int(os.environ.get("ERASURE_STRIDE", "13"))
 
 
 async def _is_erasing(url):

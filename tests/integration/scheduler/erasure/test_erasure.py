@@ -9,8 +9,10 @@ from tests.integration.scheduler.erasure import contents, shop
 from tests.integration.server.access.service import started
 from tests.polling import eventually
 from wsaios import AsyncClient, Client, Erased
+from wsaios.kernel.erasure.owners import UNOWNED_ANSWERS
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownTask
 from wsaios.kernel.storage.blobs import Blob
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.erasure import service
 from wsaios.scheduler.service.storage.blobs import PART_BYTES
@@ -140,3 +142,22 @@ async def test_only_an_admin_erases_a_tenant_and_the_audit_log_says_so():
         await served.a.submit()
         assert await served.user("a", "admin").erase(tenant="a") == Erased(tasks=1)
         assert "audit" in await contents.places_with(SQLITE, '"action":"erase","target":"tenant a"')
+
+
+async def test_the_report_names_the_answers_that_an_earlier_release_has_cached():
+    async with shop.build(SQLITE) as scheduler, AsyncClient(SQLITE) as client:
+        in_2100_us = 4_102_444_800_000_000
+        await client.asked(requests.PutRecords([RecordChange(UNOWNED_ANSWERS, "model_cache", b"", in_2100_us)]))
+        report = await scheduler.erase(tenant="ann")
+        assert report.finished
+        assert report.not_erased == ["any answers cached before the upgrade to 0.16.0; they expire by 2100-01-01"]
+
+
+async def test_an_erased_tenant_can_start_afresh_with_the_same_keys_and_prompts(url, provider):
+    async with shop.build(url) as scheduler:
+        for _ in range(2):
+            task = await scheduler.submit("model/chat", {"prompt": "hello"}, tenant="ann", idempotency_key="first")
+            await task.result()
+            await (await scheduler.submit("echo", tenant="ann", concurrency_key="key", order_key="key")).result()
+            assert await scheduler.erase(tenant="ann") == Erased(tasks=2)
+        assert len(provider.requests) == 2

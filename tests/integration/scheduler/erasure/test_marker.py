@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec import convert
 from msgspec.structs import replace
 
 from tests.integration.scheduler.erasure import contents, shop
@@ -72,7 +73,7 @@ async def test_nothing_of_an_erased_tenant_is_left_and_nothing_of_another_is_los
         async with AsyncClient(server.url, api_key=ADMIN_KEY) as admin:
             bobs_work = await admin.erase(tenant="bob", dry_run=True)
             spent = [row.cost for row in await admin.usage(tenant="ann")]
-            report = await admin.erase(tenant="ann")
+            report = convert(ok(server.http.post("/erasures", json={"tenant": "ann"})), Erased)
             assert await admin.erase(tenant="ann", dry_run=True) == Erased()
             assert await admin.erase(tenant="bob", dry_run=True) == bobs_work
             assert [row.cost for row in await admin.usage(tenant="ann")] == spent != [0]
