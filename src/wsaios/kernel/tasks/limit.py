@@ -110,6 +110,8 @@ class LimitView(msgspec.Struct, frozen=True):
         allowed: Current value of the adaptive limit, or None without `learn`.
         closed_s: Seconds for which nothing starts, because the service asked for a pause.
         waiting: Number of queues that this limit blocks.
+        stored: The part of `limit` that was set under its name. The rest is declared by its handler or model.
+        is_shared: Whether `running`, `used` and `waiting` are left out, because they cover other tenants' work too.
     """
 
     limit: Limit
@@ -118,6 +120,8 @@ class LimitView(msgspec.Struct, frozen=True):
     allowed: int | None = None
     closed_s: float = 0.0
     waiting: int = 0
+    stored: Limit | None = None
+    is_shared: bool = False
 
 
 class LimitBlock(msgspec.Struct, frozen=True):

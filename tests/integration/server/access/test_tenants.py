@@ -189,7 +189,7 @@ async def test_why_limits_and_policy_name_no_other_tenant(service):
     assert (why.waits_for, why.detail, why.ahead) == ("limit", "waits for a limit", None)
     assert (why.limit, (await root.why(waiting)).limit) == ("", "handler:hold")
     assert holder in (await b.why(await b.submit())).detail
-    assert [view.limit.on for view in await a.limit()] == ["tenant:a"]
+    assert [view.limit.on for view in await a.limit()] == ["handler:hold", "tenant:a"]
     assert (await a.order_by()).fair.weights == {"a": 2}
 
 

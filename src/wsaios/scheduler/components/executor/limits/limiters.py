@@ -262,8 +262,9 @@ class Limiters:
     def _view(self, name: str, now_us: int) -> LimitView:
         limit = self._effective_limit(name) or Limit(name)
         limiter = None if name.endswith(f":{EACH}") else self._limiter(name)
+        stored = self._configured.get(name)
         if limiter is None:
-            return LimitView(limit)
+            return LimitView(limit, stored=stored)
         resources = {
             unit: limiter.used.get(unit, 0) / MILLION for unit in limit.running if limiter.capacity(unit) is not None
         }
@@ -271,9 +272,8 @@ class Limiters:
         adaptive = limiter.adaptive
         wait_us = 0 if adaptive is None else max(0, adaptive.closed_us - now_us)
         allowed = None if adaptive is None else adaptive.allowed
-        return LimitView(
-            limit, {TASKS: limiter.running, **resources}, rates, allowed, wait_us / MILLION, len(limiter.queue)
-        )
+        running = {TASKS: limiter.running, **resources}
+        return LimitView(limit, running, rates, allowed, wait_us / MILLION, len(limiter.queue), stored)
 
     def _effective_limit(self, name: str) -> Limit | None:
         """Merge a limit's definitions. A configured one overrides a declared one, which overrides a wildcard."""

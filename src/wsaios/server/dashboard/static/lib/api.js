@@ -79,6 +79,8 @@ export const post = (path, body = {}) => send("POST", path, body);
 
 export const patch = (path, body) => send("PATCH", path, body);
 
+export const put = (path, body) => send("PUT", path, body);
+
 export const remove = (path) => request(path, { method: "DELETE" });
 
 export async function download(path, query, name) {

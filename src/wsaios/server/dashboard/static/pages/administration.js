@@ -1,12 +1,14 @@
 // API keys, and what each tenant uses of its quotas.
 import { get, items, post, request } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
+import { dialogButton } from "../lib/form_dialog.js";
 import { moment, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pager } from "../lib/lists.js";
 import { showError } from "../lib/notice.js";
-import { cost, money } from "../lib/usage.js";
+import { hasRole } from "../lib/roles.js";
 import { badge, busy, card, empty, heading, note, table } from "../lib/widgets.js";
+import { budgetDialog, costMeter, periodText, quotaMeter } from "./budgets.js";
 
 const DAY_S = 86_400;
 const BYTE_UNITS = ["B", "kB", "MB", "GB", "TB"];
@@ -98,10 +100,23 @@ function newKeyForm(onCreated) {
   );
 }
 
-function keyTable(keys, onRevoked) {
+/** Return the question before a key is revoked, with a warning if that would lock someone out. */
+function revokeQuestion(key, keys, caller) {
+  const isAdminOfTenant = (other) => other.state === "active" && other.role === "admin" && other.tenant === key.tenant;
+  const isLastAdmin = isAdminOfTenant(key) && keys.filter(isAdminOfTenant).length === 1;
+  return [
+    t("Revoke {0}? Everything that uses it is refused at once.", key.name || key.id),
+    key.id === caller.subject && t("You are signed in with this key, and will be signed out."),
+    isLastAdmin && t("It is the last admin key of {0}. “wsaios key create” on the server makes a new one.", key.tenant),
+  ]
+    .filter(Boolean)
+    .join("\n");
+}
+
+function keyTable(keys, caller, onRevoked) {
   const revoke = (key) =>
     busy(async () => {
-      if (!confirm(t("Revoke {0}? Everything that uses it is refused at once.", key.name || key.id))) return;
+      if (!confirm(revokeQuestion(key, await items("/keys"), caller))) return;
       await request(`/keys/${key.id}`, { method: "DELETE" });
       await onRevoked();
     });
@@ -132,47 +147,48 @@ function keyTable(keys, onRevoked) {
   );
 }
 
-function meter({ used, quota }, format = number, formatUsed = format) {
-  if (quota === null) return format(used);
-  const tone = used >= quota ? "failed" : used >= 0.8 * quota ? "waiting" : "running";
-  const part = h("span", { "data-state": tone, style: { width: `${used >= quota ? 100 : (100 * used) / quota}%` } });
-  return h("div", { class: "meter" }, `${formatUsed(used)} / ${format(quota)}`, h("div", { class: "bar" }, part));
-}
-
-const tenantTable = (tenants) =>
+const tenantTable = (tenants, budgetButton) =>
   table(tenants, [
-    [t("Tenant"), (tenant) => tenant.name],
-    [t("Waiting"), (tenant) => meter(tenant.waiting)],
-    [t("Running"), (tenant) => meter(tenant.running)],
-    [t("Stored"), (tenant) => meter(tenant.stored_bytes, size)],
-    [t("Tokens"), (tenant) => meter(tenant.tokens)],
-    [t("Cost"), (tenant) => (tenant.cost.quota === null ? cost(tenant.usage) : meter(tenant.cost, money, number))],
-    [t("Period"), (tenant) => (tenant.period === "day" ? t("Today (UTC)") : t("This month (UTC)"))],
+    [t("Tenant"), (tenant) => tenant.name, "wrap"],
+    [t("Waiting"), (tenant) => quotaMeter(tenant.waiting)],
+    [t("Running"), (tenant) => quotaMeter(tenant.running)],
+    [t("Stored"), (tenant) => quotaMeter(tenant.stored_bytes, size)],
+    [t("Tokens"), (tenant) => quotaMeter(tenant.tokens)],
+    [t("Cost"), (tenant) => costMeter(tenant.usage, tenant.cost.quota)],
+    [t("Period"), (tenant) => periodText(tenant.period)],
+    ...(hasRole("global admin") ? [["", budgetButton, "buttons"]] : []),
   ]);
 
-export async function administrationPage({ root, query }) {
+export async function administrationPage({ root, query, signal }) {
+  const caller = await get("/me");
   const keys = h("div");
   const tenants = h("div", {}, empty(t("Loading…")));
-  const drawKeys = async () => update(keys, keyTable(await items("/keys"), drawKeys));
+  const drawKeys = async () => update(keys, keyTable(await items("/keys"), caller, drawKeys));
+  const editBudget = (tenant) => () => budgetDialog(signal, tenant).then(drawTenants);
+  const budgetButton = ({ name }) =>
+    dialogButton(t("Budget"), editBudget(name), { "aria-label": t("Budget of {0}", name) });
   // Measuring stored bytes scans a tenant's tasks, so this list is not polled.
   async function drawTenants() {
     const page = await get("/tenants", { cursor: query.get("cursor"), limit: 20 });
-    update(tenants, tenantTable(page.items), pager(query, page.next));
+    update(tenants, tenantTable(page.items, budgetButton), pager(query, page.next));
   }
   await drawKeys();
   root.append(
     heading(
       t("Administration"),
       null,
+      hasRole("global admin") && dialogButton(t("Set a budget"), editBudget()),
       h("button", { onclick: busy(() => Promise.all([drawKeys(), drawTenants()])) }, t("Refresh")),
     ),
-    newKeyForm(() => drawKeys().then(() => void drawTenants().catch(showError))),
-    card(t("Keys"), keys),
     card(
       t("Tenants and quotas"),
       tenants,
-      note(t("Tokens and cost are those of the period. Quotas are set under [access.quotas] in wsaios.toml.")),
+      note(
+        t("Tokens and cost are those of the period. The other quotas are set under [access.quotas] in wsaios.toml."),
+      ),
     ),
+    newKeyForm(() => drawKeys().then(() => void drawTenants().catch(showError))),
+    card(t("Keys"), keys),
   );
   await drawTenants();
 }

@@ -1,12 +1,12 @@
-// What work runs on and what it consumes: workers, models, limits and usage.
+// What work runs on and what it consumes: workers, models and usage.
 import { items } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { duration, moment, number, pairs, percent } from "../lib/format.js";
+import { moment, number, pairs, percent } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
 import { hasRole } from "../lib/roles.js";
 import { cost, details } from "../lib/usage.js";
-import { action, badge, bar, card, empty, heading, table, tiles } from "../lib/widgets.js";
+import { action, badge, card, empty, heading, table, tiles } from "../lib/widgets.js";
 
 const USAGE_DAYS = 30;
 
@@ -89,32 +89,6 @@ export const modelList = (page) =>
       ],
     ],
     noModels(),
-  );
-
-function bounds({ limit, running, used, allowed }) {
-  const meter = (label, value = 0, most) =>
-    h("div", { class: "meter" }, `${number(value)} / ${number(most)} ${label}`, bar({ running: value }, most));
-  return [
-    Object.entries(limit.running).map(([unit, most]) => meter(t("{0} at once", t(unit)), running[unit], most)),
-    Object.entries(limit.rates).map(([unit, rate]) =>
-      meter(t("{0} per {1}", t(unit), duration(rate.per_s)), used[unit], rate.amount),
-    ),
-    allowed !== null && meter(t("calls at once (adaptive)"), running.tasks, allowed),
-  ];
-}
-
-export const limitList = (page) =>
-  listPage(
-    page,
-    t("Limits"),
-    "/limits",
-    [
-      [t("Applies to"), (view) => view.limit.on],
-      [t("In use"), bounds, "text"],
-      [t("Blocked queues"), (view) => view.waiting, "number"],
-      [t("Paused for"), (view) => duration(view.closed_s || null), "number"],
-    ],
-    empty(t("No limits"), t("Set one with “wsaios limit set”.")),
   );
 
 export const usagePage = ({ root, signal }) =>
