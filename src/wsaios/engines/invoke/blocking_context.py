@@ -1,7 +1,7 @@
 """The durable methods of `Context`, for plain handlers."""
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import AbstractContextManager
 from typing import Any, Literal, ParamSpec, TypeVar, Unpack, overload
 
 from wsaios.engines.invoke.blocking import run_blocking
@@ -14,6 +14,7 @@ from wsaios.engines.invoke.signatures.result_types import (
     Returns,
     Rows,
 )
+from wsaios.engines.invoke.undo_blocks import BlockingUndoBlock
 from wsaios.kernel.chats.history import Api
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.option_types import (
@@ -224,15 +225,12 @@ class BlockingContext:
         """Wait for an event, and return its data; see `Context.wait_for`."""
         return self._wait(self._context.wait_for(event, timeout_s=timeout_s, show=show, result_type=result_type))
 
-    @contextmanager
     def on_cancel(
         self, name: str, handler: NameOrFunction, arguments: Arguments = None, /, **options: Unpack[UndoOptions]
-    ) -> Iterator[None]:
+    ) -> AbstractContextManager[None]:
         """Store an undo for a ``with`` block; see `Context.on_cancel`."""
         journal = self._context._steps()  # noqa: SLF001  # this class is the blocking half of `Context`
-        undo = run_blocking(journal.open_undo(name, handler, arguments, dict(options)))
-        yield
-        run_blocking(journal.close_undo(undo))
+        return BlockingUndoBlock(journal, name, handler, arguments, options)
 
     def _wait(self, awaitable: Awaitable[T]) -> T:
         return run_blocking(awaitable, self._is_cancelled)

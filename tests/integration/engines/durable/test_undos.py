@@ -116,6 +116,44 @@ async def test_a_mistake_fails_the_task_before_the_block_begins(scheduler, handl
     assert entries == ["start"]
 
 
+async def only_calls(context: Context):
+    context.on_cancel("free", "free", {"seat": "7A"})
+    await context.step("hold", pytest.fail)
+
+
+async def awaits(context: Context):
+    await context.on_cancel("free", "free", {"seat": "7A"})
+
+
+def only_calls_blocking(context: Context):
+    context.blocking.on_cancel("free", "free", {"seat": "7A"})
+    context.blocking.step("hold", pytest.fail)
+
+
+def omits_blocking(context: Context):
+    with context.on_cancel("free", "free", {"seat": "7A"}):
+        pytest.fail("the block has begun")
+
+
+@pytest.mark.usefixtures("effects")
+@pytest.mark.parametrize(
+    "function, form",
+    [
+        (only_calls, "`async with context.on_cancel("),
+        (awaits, "`async with context.on_cancel("),
+        (only_calls_blocking, "`with context.blocking.on_cancel("),
+        (omits_blocking, "`with context.blocking.on_cancel("),
+    ],
+)
+async def test_an_undo_without_its_block_fails_the_task_before_the_work(scheduler, function, form):
+    scheduler.add_handler("book", function)
+    task = await scheduler.submit("book")
+    with pytest.raises(errors.TaskFailed) as raised:
+        await task.result(LIMIT_S)
+    assert form in str(raised.value)
+    assert (await task.status()).attempt == 1
+
+
 async def test_a_cancelled_function_cannot_close_its_undo(scheduler, effects):
     began = asyncio.Event()
 

@@ -1,0 +1,74 @@
+"""The context managers that `Context.on_cancel` and `BlockingContext.on_cancel` return."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from wsaios.engines.invoke.blocking import run_blocking
+from wsaios.engines.invoke.signatures.result_types import Arguments, NameOrFunction
+
+if TYPE_CHECKING:
+    from wsaios.engines.invoke.durable.journal import Journal
+    from wsaios.kernel.functions.durable import StepRecord
+
+
+class _Block:
+    """Stores an undo when it is entered. If it is dropped instead, the function's next step fails.
+
+    ``on_cancel(…)`` looks as if it registered a callback, and nothing else would show that it has stored nothing.
+    """
+
+    _undo: "StepRecord"
+
+    def __init__(
+        self, journal: "Journal", name: str, handler: NameOrFunction, arguments: Arguments, options: Mapping[str, Any]
+    ) -> None:
+        self._journal = journal
+        self._name = name
+        self._handler = handler
+        self._arguments = arguments
+        self._options = dict(options)
+        self._is_used = False
+
+    def __del__(self) -> None:
+        if not self._is_used:
+            self._journal.has_dropped_undo = True
+
+    def __await__(self) -> NoReturn:
+        self._refuse()
+
+    def _refuse(self) -> NoReturn:
+        self._is_used = True
+        raise self._journal.misused_undo()
+
+    async def _open(self) -> None:
+        self._undo = await self._journal.open_undo(self._name, self._handler, self._arguments, self._options)
+
+
+class UndoBlock(_Block):
+    """The undo of an ``async with`` block."""
+
+    async def __aenter__(self) -> None:
+        self._is_used = True
+        await self._open()
+
+    async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if error_type is None:
+            await self._journal.close_undo(self._undo)
+
+    def __enter__(self) -> NoReturn:
+        self._refuse()
+
+    def __exit__(self, *_: object) -> None:
+        """Do nothing. A ``with`` statement only calls `__enter__` if this method exists."""
+
+
+class BlockingUndoBlock(_Block):
+    """The undo of a ``with`` block."""
+
+    def __enter__(self) -> None:
+        self._is_used = True
+        run_blocking(self._open())
+
+    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if error_type is None:
+            run_blocking(self._journal.close_undo(self._undo))
