@@ -28,10 +28,11 @@ _UNCONFIRMED: Final = ("clean_ups", "unconfirmed")
 _STORE_DELAY_US: Final = 200_000
 _MAX_ERROR_CHARS: Final = 500
 _CLEANS_UP_AT_WAIT: Final = (
-    "the function begins a step or reads context.cancelled in an except or finally block around the wait {wait!r}. "
-    "It leaves memory while it waits, so that block can't run after a cancellation. Store the undo first, with "
-    '`async with context.on_cancel("name", handler, arguments):` around the work and the wait. If the block has '
-    "nothing to undo, pass clean_up=False to the handler. Then replay the task"
+    "an except or finally block around the wait {wait!r} begins a step or reads context.cancelled; use "
+    "context.on_cancel instead. A waiting function isn't in memory, so that block can't run after a cancellation. Put "
+    'the work and the wait inside `async with context.on_cancel("name", handler, arguments):`, or inside '
+    "`with context.blocking.on_cancel(…):` in a regular def. If the block needn't run after a cancellation, pass "
+    "clean_up=False to the handler. Then replay the task"
 )
 
 
