@@ -2,7 +2,7 @@
 
 import ast
 import re
-from functools import reduce
+from functools import cache, reduce
 from importlib import import_module
 from pathlib import Path
 
@@ -14,17 +14,18 @@ _DESCRIBED = re.compile(r'^\w+: Final = "([\w.]+)"\n"""The (?:record )?collectio
 """A constant that says that it is one. It may reach those calls only through a variable."""
 
 
+@cache
 def collections_in_code():
     root = Path(wsaios.__file__).parent
     names = set()
     for path in root.rglob("*.py"):
         source = path.read_text(encoding="utf-8")
         names.update(_DESCRIBED.findall(source))
-        if "Record" not in source and "chunks" not in source:
+        if not re.search(rf"\b({_TAKES_A_COLLECTION.pattern})\(", source):
             continue
         module = ".".join(path.relative_to(root.parent).with_suffix("").parts)
         for call in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)):
-            if _TAKES_A_COLLECTION.fullmatch(ast.unparse(call.func).rpartition(".")[2]):
+            if _TAKES_A_COLLECTION.fullmatch(getattr(call.func, "attr", "") or getattr(call.func, "id", "")):
                 constants = (_constant(module, argument) for argument in call.args[:2])
                 names.update([value for value in constants if isinstance(value, str) and value][:1])
     return names

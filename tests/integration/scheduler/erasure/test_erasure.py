@@ -161,3 +161,27 @@ async def test_an_erased_tenant_can_start_afresh_with_the_same_keys_and_prompts(
             await (await scheduler.submit("echo", tenant="ann", concurrency_key="key", order_key="key")).result()
             assert await scheduler.erase(tenant="ann") == Erased(tasks=2)
         assert len(provider.requests) == 2
+
+
+async def test_a_client_leaves_an_undo_and_a_goal_to_the_next_scheduler(monkeypatch):
+    monkeypatch.setattr(service, "_PATIENCE_WITHOUT_SCHEDULER_S", 0.05)
+    async with shop.build(SQLITE) as scheduler, AsyncClient(SQLITE) as client:
+        await shop.open_wait(await scheduler.submit("order", {"text": "annsword"}, tenant="ann"))
+        await shop.add_goal(client.asked, "ann", "annsword")
+    async with AsyncClient(SQLITE) as client:
+        report = await client.erase(tenant="ann")
+    assert not report.finished
+    assert report.not_erased[0].endswith("the next scheduler will finish the erasure")
+    async with shop.build(SQLITE):
+        await eventually(lambda: contents.places_with(SQLITE, "annsword"), lambda places: not places)
+
+
+async def test_a_running_batch_and_a_running_workflow_are_stopped_and_erased(url):
+    text = {"text": "annsword"}
+    async with shop.build(url) as scheduler:
+        await scheduler.submit_many("hold", [text] * 2, tenant="ann")
+        steps = [{"id": "only", "handler": "hold", "args": text}]
+        await scheduler.run_workflow({"name": "holding", "steps": steps}, tenant="ann")
+        await eventually(scheduler.tasks, lambda tasks: [task.state for task in tasks] == ["running"] * 3)
+        assert await scheduler.erase(tenant="ann") == Erased(tasks=3, batches=1, runs=1)
+        assert await contents.places_with(url, "annsword") == set()

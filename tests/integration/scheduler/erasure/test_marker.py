@@ -82,4 +82,6 @@ async def test_nothing_of_an_erased_tenant_is_left_and_nothing_of_another_is_los
         assert await contents.places_with(url, "annsword") == set()
         assert await contents.places_with(url, "annsname") - {"work.db", "work.db-wal"} == {"audit"}
         assert _erasable(await contents.records(url)) == _erasable(bobs)
+        # A graceful stop would wait for bob's tasks.
+        server.kill()
     assert not has_crash(server.output), server.output
