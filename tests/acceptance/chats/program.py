@@ -60,9 +60,11 @@ async def main(url):
             return len((await chat.turns())[0].calls) == 2
 
         await eventually(is_asking)
-        task = await chat.send("Paris", when_busy="interrupt", idempotency_key="2")
+        # An interruption that is stored must take effect without being sent again.
+        if len(await chat.turns()) == 1:
+            await chat.send("Paris", when_busy="interrupt")
         log("sent Paris")
-        await task.result(TIMEOUT_S)
+        await scheduler.result((await chat.turns())[-1].task, timeout_s=TIMEOUT_S)
 
 
 if __name__ == "__main__":

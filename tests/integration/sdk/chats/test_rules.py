@@ -12,6 +12,9 @@ from tests.polling import eventually
 from wsaios import Context, RetryAfter
 from wsaios.kernel.chats.history import UNFINISHED
 from wsaios.kernel.errors import IdempotencyConflict
+from wsaios.kernel.ports.ledger import FactsOf
+from wsaios.scheduler.core.state.chat_messages import INTERRUPTS
+from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.agents import remembered
 
 CLOSED = f"assistant: {UNFINISHED}"
@@ -58,8 +61,10 @@ async def test_turns_are_tasks_with_the_chats_options_and_wait_for_each_other(sc
     assert [(call.tool, call.state, call.result) for call in turn.calls] == [("look_up", "succeeded", {"order": "A1"})]
 
 
-@pytest.mark.parametrize("api", ["chat_completions", "responses", "messages"])
-async def test_the_history_has_whole_turns_and_is_the_same_at_every_start(scheduler, api):
+@pytest.mark.parametrize(
+    "api, call_id_key", [("chat_completions", "tool_call_id"), ("responses", "call_id"), ("messages", "tool_use_id")]
+)
+async def test_the_history_has_whole_turns_and_is_the_same_at_every_start(scheduler, api, call_id_key):
     read = []
 
     async def reader(context: Context, chat: str):
@@ -74,6 +79,7 @@ async def test_the_history_has_whole_turns_and_is_the_same_at_every_start(schedu
     await say(scheduler.chat("reader", "T-1"), "Now")
 
     assert read[0] == read[1]
+    assert repr(call_id_key) in str(read[0])
     assert lines_of(read[0]) == [
         "user: look_up B2\nlook_up A1",
         'call: look_up {"order": "B2"}',
@@ -124,7 +130,7 @@ async def test_a_denial_and_an_edit_are_in_the_history(on_each_database):
     assert shop.effects == [40]
 
 
-async def test_an_interruption_cancels_all_earlier_turns_and_keeps_their_messages(on_each_database):
+async def test_an_interruption_cancels_all_earlier_turns_and_keeps_their_messages(on_each_database, url):
     chat = on_each_database.chat("obey", "T-1")
     asking = await chat.send("refund 400")
     await approvals_of(asking)
@@ -141,6 +147,8 @@ async def test_an_interruption_cancels_all_earlier_turns_and_keeps_their_message
     ]
     assert [turn.state for turn in await chat.turns()] == ["cancelled", "cancelled", "succeeded"]
     assert "waiting" not in [step.state for step in await asking.steps()]
+    with reading_of(url) as reads:
+        assert not reads.asked(FactsOf(INTERRUPTS)).facts
     assert shop.effects == []
 
 
