@@ -28,17 +28,20 @@ class AnyOf(NamedTuple):
 def parse_conditions(field: str, pairs: Iterable[str]) -> dict[str, AnyOf]:
     """Parse ``NAME=VALUE`` texts. A value matches as a string and, if it is valid JSON, as that JSON value too.
 
+    Spaces around the name don't count, and the value matches both with and without those around it.
+
     Raises:
         InvalidInput: a text has another form, or a name is repeated.
     """
     conditions = {}
     for pair in pairs:
         name, separator, text = pair.partition("=")
+        name = name.strip()
         if not name or not separator:
             raise InvalidInput(field, f"must be NAME=VALUE, such as order=A1207, not {pair!r:.80}")
         if name in conditions:
             raise InvalidInput(field, f"{name!r:.80} appears twice; search for one value at a time")
-        values: list[object] = [text]
+        values: list[object] = list(dict.fromkeys((text, text.strip())))
         with suppress(ValueError, msgspec.DecodeError, RecursionError):
             values.append(msgspec.json.decode(text))
         conditions[name] = AnyOf(values)

@@ -39,6 +39,7 @@ WsaiosError
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Sequence
 from functools import cached_property
@@ -348,11 +349,21 @@ class RateLimited(CallerError):
         self.retry_after_s = retry_after_s
 
 
+def _rounded_up(wait_s: float) -> str:
+    """Format a wait in the largest unit that it has at least two of."""
+    for unit, length_s in (("days", 86_400), ("hours", 3600), ("minutes", 60)):
+        if wait_s >= 2 * length_s:
+            return f"{math.ceil(wait_s / length_s)} {unit}"
+    return f"{wait_s:.0f} s"
+
+
 class QuotaExceeded(CallerError):
     """A quota of the tenant has no room for this work; try again after `retry_after_s`."""
 
     def __init__(self, tenant: str, quota: str, most: float, retry_after_s: float, *, too_large: bool = False) -> None:
-        advice = "this work is larger than the whole quota" if too_large else f"try again in {retry_after_s:.0f} s"
+        advice = (
+            "this work is larger than the whole quota" if too_large else f"try again in {_rounded_up(retry_after_s)}"
+        )
         super().__init__(f"the tenant {tenant!r} would exceed its quota {quota} = {most:.12g}; {advice}")
         self.tenant = tenant
         self.quota = quota

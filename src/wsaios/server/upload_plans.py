@@ -38,6 +38,7 @@ from wsaios.server.rest.batch_models import FilePreview, UploadForm
 from wsaios.server.rest.spelling import field_spelling
 from wsaios.server.uploaded_file import UploadedFile
 from wsaios.tables.formats.mapping import row_id
+from wsaios.tables.output.input_style import STYLE_KEY, style_of
 from wsaios.tables.source import InputTable
 
 MAX_ID_LENGTH: Final = 256
@@ -72,6 +73,7 @@ class UploadPlan:
         self.id_column = plan.request.id_column
         self.count = plan.checked.rows
         self.notes = _spelled(notes)
+        self._style = style_of(plan.table)
         self.definition = definition_options(plan.intake, plan.request.then)
         # A row that fails without a call can only be stored with its columns.
         stores = bool(plan.table.findings.failed_rows) or plan.request.store_columns
@@ -91,6 +93,7 @@ class UploadPlan:
         # A browser sends a quotation mark in a file's name as %22.
         meta["file"] = plan.file.path.name.replace("%22", '"')[:_MAX_NAME_CHARS] or None
         meta["notes"] = _spelled(plan.table.notes) or None
+        meta[STYLE_KEY] = msgspec.to_builtins(self._style) or None
         return {name: value for name, value in meta.items() if value is not None}
 
     def __iter__(self) -> Iterator[dict[str, Any]]:

@@ -45,12 +45,13 @@ def list_tasks(
             help="Only tasks for this handler, or the Django task with this path.",
         ),
     ] = None,
+    tenant: Annotated[str | None, typer.Option("--tenant", metavar="NAME", help="Only this tenant's tasks.")] = None,
     argument: Annotated[
         list[str] | None,
         typer.Option(
             "--argument",
             metavar="NAME=VALUE",
-            help="Only tasks with this argument, such as order=A1207 or email.ticket=4711. Repeatable.",
+            help="Only tasks with this whole argument, such as order=A1207 or email.ticket=4711. Repeatable.",
         ),
     ] = None,
     show_arguments: Annotated[
@@ -87,13 +88,15 @@ def list_tasks(
         show = partial(print_tasks, client, limit=limit, ids=ids, show_arguments=show_arguments, as_json=as_json)
         if argument:
             wanted = parse_conditions("--argument", argument)
-            search = partial(client.search_tasks, wanted, states, name=name, since=start, until=end)
+            search = partial(client.search_tasks, wanted, states, tenant=tenant, name=name, since=start, until=end)
             show_matches(lambda cursor, count: search(after=cursor, limit=count), show, "--after", after, limit)
         elif needs_attention:
-            listing = partial(client.tasks, states or ("failed", "lost"), name=name, since=start, until=end)
+            listing = partial(
+                client.tasks, states or ("failed", "lost"), tenant=tenant, name=name, since=start, until=end
+            )
             show(tasks_that_need_attention(listing, after, limit))
         else:
-            show(client.tasks(states, after=after, limit=limit, name=name, since=start, until=end))
+            show(client.tasks(states, after=after, limit=limit, tenant=tenant, name=name, since=start, until=end))
 
 
 @task.command("clean-ups")

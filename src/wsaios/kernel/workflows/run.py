@@ -216,13 +216,17 @@ class RetryPreview(msgspec.Struct):
 
 
 class PublishedVersion(msgspec.Struct, frozen=True):
-    """A published version of a workflow; `number` counts the versions of that name from 1."""
+    """A published version of a workflow; `number` counts the versions of that name from 1.
+
+    `inputs` has the names of its inputs in the order of their declaration, which the stored definition has lost.
+    """
 
     number: int
     version: str
     note: str
     who: str
     at_us: int
+    inputs: tuple[str, ...] = ()
 
 
 class Published(msgspec.Struct):

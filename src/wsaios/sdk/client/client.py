@@ -392,7 +392,9 @@ class AsyncClient(ChatOperations, AsyncCalls):
     async def publish(self, definition: Definition, /, *, note: str = "", who: str = "") -> int:
         """Publish a definition for new runs, and return its version number; see `Scheduler.publish`."""
         plan = await plan_from(definition)
-        number = await self._transport.ask(requests.PublishOn(plan.content, note, who))
+        number = await self._transport.ask(
+            requests.PublishOn(plan.content, note, who, inputs=tuple(plan.definition.input))
+        )
         await self._warn_of_triggers(plan.name, [number])
         return number
 

@@ -27,11 +27,20 @@ class Role(IntEnum):
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """An authenticated caller. `subject` names the credential, for the audit log and the request limit."""
+    """An authenticated caller. `subject` names the credential, for the audit log and the request limit.
+
+    `name` is what an admin has called the key, if anything.
+    """
 
     subject: str
     tenant: str
     role: Role
+    name: str = ""
+
+    @property
+    def label(self) -> str:
+        """How to show the caller to people. Names need not be unique, so it always has the subject too."""
+        return f"{self.name:.100} ({self.subject})" if self.name else self.subject
 
     @property
     def is_global(self) -> bool:

@@ -116,7 +116,7 @@ class Keys:
         if key.state != "active":
             raise Unauthenticated(f"the API key is {key.state}")
         expires_s = float("inf") if key.expires_at is None else key.expires_at.timestamp()
-        return Identity(key.id, key.tenant, role_of(key.role)), expires_s
+        return Identity(key.id, key.tenant, role_of(key.role), key.name), expires_s
 
     async def _stored(self, key_id: str) -> _Stored | None:
         value = await self._records.get(key_id) if key_id else None

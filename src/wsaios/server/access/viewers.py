@@ -30,8 +30,8 @@ from wsaios.server.access.workflows import definition_of
 
 _NULL: Final = b"null"
 _NAMING_FIELDS: Final = frozenset({"id", "depends_on", "handler", "model", "workflow"})
-_QUOTING_META: Final = frozenset({"notes", "expect", "method"})
-"""The reader's notes quote the input, and the others say what the batch asks, such as its labels."""
+_QUOTING_META: Final = frozenset({"notes", "expect", "method", "input_style"})
+"""The reader's notes and the style quote the input, and the others say what the batch asks, such as its labels."""
 
 
 class Inputless:

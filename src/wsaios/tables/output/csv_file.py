@@ -24,18 +24,23 @@ def write_csv(table: Table, path: Path) -> list[str]:
     counts: Counter[str] = Counter()
     # Without the byte order mark, Excel reads the file in the system's legacy encoding.
     with path.open("w", encoding="utf-8-sig", newline="") as file:
-        writer = csv.writer(file)
+        writer = csv.writer(file, delimiter=table.style.delimiter)
         writer.writerow([_cell(name, "", counts, once=name in table.escaped_once) for name in table.columns])
         # A field holds a part of the result, so it is escaped like the result.
         rules = [(_kind_of(name, table), name in table.escaped_once) for name in table.columns]
         for row in table.rows():
-            cells = zip(rules, row, strict=True)
+            values = map(_with_decimal_comma, row) if table.style.decimal_comma else row
+            cells = zip(rules, values, strict=True)
             writer.writerow([_cell(value, kind, counts, once=once) for (kind, once), value in cells])
     return [
         f"{warning.format(amount(counts[kind], 'cell'))}; .xlsx and .parquet keep such text unchanged"
         for kind, warning in _WARNINGS.items()
         if counts[kind]
     ]
+
+
+def _with_decimal_comma(value: object) -> object:
+    return json_text(value).replace(".", ",") if isinstance(value, float) else value
 
 
 def _kind_of(column: str, table: Table) -> str:

@@ -84,3 +84,14 @@ async def draft(context):
     context.write("<b>Dear</b> ", name="<i>letter</i>")
     await context.wait_for("continue")
     context.write("Ada", name="<i>letter</i>")
+
+
+@scheduler.handler()
+async def yes_or_no(question: str, context):
+    return await context.wait_for("answer", show=question, result_type=bool)
+
+
+@scheduler.handler()
+async def endless_text(context):
+    context.write("Once upon a time")
+    await asyncio.Event().wait()

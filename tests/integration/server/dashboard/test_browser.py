@@ -59,7 +59,7 @@ def test_a_viewer_signs_in_and_sees_each_empty_page_in_both_languages(served, pa
         "Workflow runs": "No workflow runs yet",
         "Goals": "No goals yet",
         "Models": "model/echo",
-        "Limits": "No limits",
+        "Limits": "handler:model/echo",
         "Usage": "No model calls yet",
         "Overview": "No task has succeeded yet",
     }.items():

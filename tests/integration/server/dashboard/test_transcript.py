@@ -7,6 +7,7 @@ import pytest
 from tests.integration.server.dashboard.pages import ENGLISH, HTML, expect, open_page, press, shows_state
 from tests.integration.server.service.helpers import finished, ok, submit, unique
 from tests.servers.wsaios_serve import Served
+from wsaios.scheduler.service.transcripts.entries import NOT_KEPT
 
 pytestmark = pytest.mark.slow
 REFUND = [["look_up", {"order": "A17"}], ["refund", {"amount": 4200}]]
@@ -47,6 +48,7 @@ def labels(page):
 def test_an_approval_is_answered_in_its_place_and_the_page_follows_the_task(page, key, http):
     open_task(page, key, submit(http, "agent", {"calls": REFUND}))
     expect(labels(page)).to_have_text(["chat", "look_up", "chat#2", "Approval refund"])
+    assert labels(page).last.evaluate("label => label.scrollWidth <= label.clientWidth")
     entries = page.locator(".entry")
     expect(entries.nth(0).locator("[data-role=system]")).to_contain_text("Be brief.")
     expect(entries.nth(0).locator(".entry-header")).to_contain_text(re.compile("3 tokens in, 4 out.*0.070 USD"))
@@ -169,15 +171,17 @@ def test_steps_that_a_replay_has_deleted_leave_the_page(page, key, http):
     expect(page.locator(".entry")).to_have_count(2)
 
 
-def test_the_page_says_how_to_keep_requests(page, key, http):
-    task = submit(http, "agent", {"calls": []})
+def test_the_page_says_once_how_to_keep_requests(page, key, http):
+    task = submit(http, "agent", {"calls": [["look_up", {"order": "A17"}]]})
     finished(http, f"/tasks/{task}")
     transcript = ok(http.get(f"/tasks/{task}/transcript"))
-    transcript["items"][0]["input"] = None
+    for entry in transcript["items"][::2]:
+        entry.update(input=None, note=NOT_KEPT)
     page.route("**/transcript?*", lambda route: route.fulfill(json=transcript))
-    open_task(page, key, task)
-    expect(page.locator(".transcript")).to_contain_text("keep_requests = true")
-    expect(page.locator(".entry")).to_contain_text("Done: []")
+    open_task(page, key, task, chinese=True)
+    expect(page.locator(".entry").last).to_contain_text("Done: ")
+    assert page.inner_text(".transcript").count("keep_requests = true") == 1
+    assert ENGLISH.findall(page.inner_text(".transcript")) == []
 
 
 def test_a_long_wait_is_drawn_shorter_and_an_open_entry_lasts_until_now(page):

@@ -86,7 +86,7 @@ class Catalog:
         existing = next((entry for entry in workflow.versions if entry.version == stored.version), None)
         number = existing.number if existing is not None else len(workflow.versions) + 1
         if existing is None:
-            new_version = PublishedVersion(number, stored.version, event.note, event.who, table.now_us)
+            new_version = PublishedVersion(number, stored.version, event.note, event.who, table.now_us, event.inputs)
             workflow.versions = [*workflow.versions, new_version]
         if event.routed or not workflow.route:
             workflow.route = {number: ALL}

@@ -35,16 +35,16 @@ async def failed_task_items(
         # If the latest tasks have been pruned, so have the earlier ones, and nothing is left to replay.
         is_pruned = tally.latest and not latest
         if not is_pruned and sum(encode(outcome.id) in already_named for outcome in latest) < count:
-            items.append(_item_of(tally.handler, count, latest))
+            items.append(_item_of(tally.handler, tenant, count, latest))
     return items
 
 
-def _item_of(handler: str, count: int, latest: list[Outcome]) -> AttentionItem:
+def _item_of(handler: str, tenant: str, count: int, latest: list[Outcome]) -> AttentionItem:
     task_ids = [encode(outcome.id) for outcome in latest]
     what = f"{handler} has {amount(count, 'task')} that failed in the last 24 hours"
     if latest:
         what += f"; the latest is {task_ids[-1]}, with {_one_line(str(latest[-1].failure))}"
-    listing = f"{list_command('failed', handler)} --state lost --since 24h --needs-attention"
+    listing = f"{list_command('failed', handler, tenant)} --state lost --since 24h --needs-attention"
     if len(latest) == count:
         replay = f"wsaios task replay {' '.join(task_ids)}"
     else:

@@ -127,6 +127,7 @@ def _showing(task_id: str) -> str:
     return f"`wsaios task show {task_id}` shows the first one"
 
 
-def list_command(state: str, handler: str | None) -> str:
-    """Return the command that lists the tasks in a state, of one handler or of all."""
-    return shlex.join(["wsaios", "task", "list", "--state", state, *(["--handler", handler] if handler else [])])
+def list_command(state: str, handler: str | None, tenant: str = "") -> str:
+    """Return the command that lists the tasks in a state, of one handler or of all, and of one tenant or of all."""
+    filters = [*(["--handler", handler] if handler else []), *(["--tenant", tenant] if tenant else [])]
+    return shlex.join(["wsaios", "task", "list", "--state", state, *filters])

@@ -11,7 +11,7 @@ from wsaios.kernel.ids import decode
 from wsaios.kernel.reports.views import RunView
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
-from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, number_in
+from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, mentions, number_in
 from wsaios.server.rest.routing import Call, Routes
 
 routes: Final = Routes("workflows")
@@ -37,11 +37,12 @@ class WaitingStep(msgspec.Struct):
 
 @routes.add("GET", "/waiting-steps", Role.VIEWER)
 async def list_waiting_steps(
-    call: Call, *, tenant: Filter = "", cursor: Cursor = "", limit: PageSize = PAGE_SIZE
+    call: Call, *, tenant: Filter = "", search: Filter = "", cursor: Cursor = "", limit: PageSize = PAGE_SIZE
 ) -> Page[WaitingStep]:
     """List the workflow steps that wait for an event, newest run first.
 
     A page has all such steps of its runs, and covers at most 500 unfinished runs. It may be empty and have a `next`.
+    `search` finds a text in the run's id, its workflow, its input, the step or the event, in any case.
     """
     request = requests.ListRuns(["running", "paused"], number_in("cursor", cursor, "run"), _MAX_RUNS, tenant, "")
     runs = await call.guard.ask(request)
@@ -54,7 +55,9 @@ async def list_waiting_steps(
             by_version[run.version] = {step["id"]: step["wait_for"] for step in steps if step.get("wait_for")}
         if waits := by_version[run.version]:
             with suppress(UnknownRun):  # it has finished and been pruned since it was listed
-                waiting += await _waiting(call, run, waits)
+                steps_of_run = await _waiting(call, run, waits)
+                of_run = (run.id, run.workflow, run.input)
+                waiting += (step for step in steps_of_run if mentions(search, of_run, step.step, step.event))
         if len(waiting) >= limit:
             return Page(waiting, run.id)
     return Page(waiting, runs[-1].id if len(runs) == _MAX_RUNS else None)

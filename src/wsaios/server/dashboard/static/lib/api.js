@@ -1,5 +1,5 @@
 // Call the REST API. The key travels only in the Authorization header, and lasts as long as the tab.
-import { refresh } from "./dom.js";
+import { refresh, saveFile } from "./dom.js";
 import { t } from "./language.js";
 
 const BASE = new URL("../api/v1", location.href).href;
@@ -84,7 +84,5 @@ export const put = (path, body) => send("PUT", path, body);
 export const remove = (path) => request(path, { method: "DELETE" });
 
 export async function download(path, query, name) {
-  const href = URL.createObjectURL(await (await request(path, { query })).blob());
-  Object.assign(document.createElement("a"), { href, download: name }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  saveFile(await (await request(path, { query })).blob(), name);
 }

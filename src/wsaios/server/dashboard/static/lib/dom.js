@@ -59,5 +59,12 @@ export function arrange(parent, children) {
   }
 }
 
+/** Have the browser save a blob under this name. */
+export function saveFile(blob, name) {
+  const href = URL.createObjectURL(blob);
+  h("a", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}
+
 /** Draw the current page again from the start. */
 export const refresh = () => dispatchEvent(new Event("wsaios:refresh"));

@@ -3,7 +3,7 @@ import { h } from "./dom.js";
 
 /** Return a control under its label, and above an optional hint. `tag` is input, select or textarea. */
 export function field(label, tag, attributes, hint, ...options) {
-  const id = `field-${attributes.name}`;
+  const id = attributes.id ?? `field-${attributes.name}`;
   return h(
     "div",
     { class: "field" },

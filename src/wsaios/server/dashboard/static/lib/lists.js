@@ -7,7 +7,24 @@ import { poll, repeat } from "./live.js";
 import { errorText } from "./messages.js";
 import { card, empty, table } from "./widgets.js";
 
-const PAGE_SIZE = 50;
+export const PAGE_SIZE = 50;
+
+// Changing a filter draws the page anew. This is the name of the filter that gets the focus then.
+let focusedFilter = null;
+addEventListener("hashchange", () => {
+  // Tab may have moved on to the next filter since the change.
+  if (focusedFilter && document.activeElement.matches(".filters [name]")) focusedFilter = document.activeElement.name;
+});
+
+function setFilter(query, name, value) {
+  focusedFilter = name;
+  location.hash = address(query, { [name]: value, cursor: "" });
+}
+
+function restoreFocus() {
+  if (focusedFilter) document.querySelector(`.filters [name="${focusedFilter}"]`)?.focus();
+  focusedFilter = null;
+}
 
 /** Return the current address with these parameters changed. An empty one is left out. */
 export function address(query, changes) {
@@ -28,18 +45,20 @@ export const pager = (query, next) =>
 export const CHECKBOX = ["true"];
 
 function checkboxFilter(query, name, label) {
-  const onchange = (event) => (location.hash = address(query, { [name]: event.target.checked, cursor: "" }));
-  return h("label", {}, h("input", { type: "checkbox", onchange, checked: query.get(name) === "true" }), label);
+  const onchange = (event) => setFilter(query, name, event.target.checked);
+  return h("label", {}, h("input", { type: "checkbox", name, onchange, checked: query.get(name) === "true" }), label);
 }
 
 /** Return a field for each [parameter, label, choices]. */
-function filterFields(query, filters) {
+export function filterFields(query, filters) {
+  // The caller adds the fields to the page first.
+  queueMicrotask(restoreFocus);
   return h(
     "div",
     { class: "filters" },
     filters.map(([name, label, choices]) => {
       if (choices === CHECKBOX) return checkboxFilter(query, name, label);
-      const onchange = (event) => (location.hash = address(query, { [name]: event.target.value.trim(), cursor: "" }));
+      const onchange = (event) => setFilter(query, name, event.target.value.trim());
       // A link can ask for several states at once.
       const offered = choices && [...new Set([...choices, query.get(name) || choices[0]])];
       const option = (value) =>
@@ -54,11 +73,11 @@ function filterFields(query, filters) {
       const field = choices
         ? h(
             "select",
-            { onchange, "aria-label": label },
+            { name, onchange, "aria-label": label },
             h("option", { value: "" }, t("All states")),
             offered.map(option),
           )
-        : h("input", { onchange, type: "search", placeholder: label, "aria-label": label });
+        : h("input", { name, onchange, type: "search", placeholder: label, "aria-label": label });
       field.value = query.get(name) ?? "";
       return field;
     }),
@@ -111,7 +130,8 @@ function searchList({ root, query, signal }, { head, path, read, filters, column
         update(list, table(matches, columns), progress);
         return false;
       }
-      update(list, table(matches, columns, empty(t("Nothing matches these filters."))), pager(query, cursor));
+      const nothing = empty(t("Nothing matches these filters."), t("Only a whole value matches, in the same case."));
+      update(list, table(matches, columns, nothing), pager(query, cursor));
     } catch (error) {
       if (error.temporary) throw error;
       update(list, empty(t("This page cannot be shown."), errorText(error)));

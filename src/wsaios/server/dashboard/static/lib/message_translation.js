@@ -46,15 +46,16 @@ export const isOwnFailure = (kind) => Object.hasOwn(FAILURE_KINDS, kind);
 //   isPartial  whether it leaves something out
 //   isForeign  whether it ends in the text of a user or a provider, which may go on in the next clause
 
-function fillTemplate(chinese, groups = {}) {
+function fillTemplate(chinese, { input: clause, groups = {} }) {
   const parts = [];
   for (const [name, value] of Object.entries(groups))
     parts[name.at(-1)] = name.startsWith("foreign") ? { text: value, isForeign: true } : translateClause(value);
   if (parts.includes(null)) return null;
+  const [lastName, lastValue] = Object.entries(groups).at(-1) ?? [];
   return {
     text: chinese.replace(/\{(\d)\}/g, (_, index) => parts[index].text),
     isPartial: parts.some((part) => part.isPartial),
-    isForeign: parts.some((part) => part.isForeign),
+    isForeign: lastName && clause.endsWith(lastValue) && parts[lastName.at(-1)].isForeign,
   };
 }
 
@@ -76,7 +77,7 @@ function translateClause(clause) {
   if (subject && EXCEPTION_NAME.test(subject)) return translateFailure(subject, rest);
   for (const [pattern, chinese] of templates) {
     const match = pattern.exec(clause);
-    if (match) return fillTemplate(chinese, match.groups);
+    if (match) return fillTemplate(chinese, match);
   }
   if (!rest) return isSentence(clause) ? null : { text: clause };
   const start = translateClause(subject);
@@ -87,7 +88,7 @@ function translateClause(clause) {
 
 function translateAdvice(clause) {
   const [pattern, chinese] = adviceTemplates.find(([candidate]) => candidate.test(clause)) ?? [];
-  return pattern ? fillTemplate(chinese, pattern.exec(clause).groups) : null;
+  return pattern ? fillTemplate(chinese, pattern.exec(clause)) : null;
 }
 
 function translateClauses(message) {

@@ -2,6 +2,7 @@
 import { h } from "./dom.js";
 import { number, shortened, text } from "./format.js";
 import { t } from "./language.js";
+import { textBlock } from "./values.js";
 
 const SHOWN_CHARS = 20_000;
 
@@ -45,7 +46,7 @@ export function conversation(messages) {
         "div",
         {},
         h("span", {}, roles.get(message?.role) ?? text(message?.role ?? "")),
-        h("p", {}, shortened(contentText(message?.content), SHOWN_CHARS)),
+        textBlock(contentText(message?.content), { length: SHOWN_CHARS, tag: "p" }),
       ),
     ),
   );

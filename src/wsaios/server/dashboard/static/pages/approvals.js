@@ -1,46 +1,55 @@
-// Everything that waits for a person: durable functions and workflow steps.
+// Everything that waits for a person: durable functions first, and then workflow steps.
 import { get } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { inbox, stepWait, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
+import { filterFields, filterValues, PAGE_SIZE, pager } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
-import { card, empty, heading, note } from "../lib/widgets.js";
+import { card, empty, heading } from "../lib/widgets.js";
 
-const SHOWN = 100;
-const MAX_PAGES = 10;
+const MAX_REQUESTS = 10;
+// The page's cursor is the name of a list and a cursor of that list, as in "steps:run_01".
+const LISTS = {
+  tasks: { path: "/waits", describe: taskWait, following: "steps:" },
+  steps: { path: "/waiting-steps", describe: stepWait, following: null },
+};
 
-/** Return the first items of a list whose pages may be empty, and the cursor of the rest. */
-async function firstItems(path) {
-  const found = [];
-  let cursor = null;
-  for (let pages = 0; pages < MAX_PAGES && found.length < SHOWN; pages++) {
-    const page = await get(path, { cursor, limit: SHOWN });
-    found.push(...page.items);
-    cursor = page.next;
-    if (!cursor) break;
+/** Return a page of waits, oldest first, and the cursor of the rest. The server's pages may be empty. */
+async function readWaits(filters, start) {
+  const waits = [];
+  let next = start ?? "tasks:";
+  for (let requests = 0; next && requests < MAX_REQUESTS && waits.length < PAGE_SIZE; requests++) {
+    const [name, cursor] = next.split(":");
+    const list = LISTS[name] ?? LISTS.tasks;
+    const page = await get(list.path, { ...filters, cursor, limit: PAGE_SIZE - waits.length });
+    waits.push(...page.items.map(list.describe));
+    next = page.next ? `${name}:${page.next}` : list.following;
   }
-  return { found, cursor };
+  return { waits: waits.sort((one, other) => new Date(one.since) - new Date(other.since)), next };
 }
 
-export function approvalsPage({ root, signal }) {
+function nothingWaits(isFiltered, next) {
+  if (next) return empty(t("Nothing so far. The next page searches further."));
+  if (isFiltered) return empty(t("Nothing matches these filters."));
+  return empty(
+    t("Nothing waits for approval"),
+    t("Durable functions and workflow steps appear here while they wait for an event."),
+  );
+}
+
+export function approvalsPage({ root, query, signal }) {
+  const filters = [
+    ["search", t("Search")],
+    ["tenant", t("Tenant")],
+  ];
+  const wanted = filterValues(query, filters);
+  const isFiltered = Object.values(wanted).some(Boolean);
   const list = inbox({ keep: true });
-  const rest = h("div");
+  const rest = h("div", {}, card(null, empty(t("Loading…"))));
+  root.append(heading(t("Approvals")), filterFields(query, filters), list.element, rest);
   return poll(signal, async () => {
-    const [tasks, steps] = await Promise.all([firstItems("/waits"), firstItems("/waiting-steps")]);
-    const waits = [...tasks.found.map(taskWait), ...steps.found.map(stepWait)];
-    list.show(waits.sort((one, other) => new Date(one.since) - new Date(other.since)));
-    update(
-      rest,
-      !list.element.childElementCount &&
-        card(
-          null,
-          empty(
-            t("Nothing waits for approval"),
-            t("Durable functions and workflow steps appear here while they wait for an event."),
-          ),
-        ),
-      (tasks.cursor || steps.cursor) && note(t("More may be waiting. They appear as these are answered.")),
-    );
-    if (!root.childElementCount) root.append(heading(t("Approvals")), list.element, rest);
+    const { waits, next } = await readWaits(wanted, query.get("cursor"));
+    list.show(waits);
+    update(rest, !list.element.childElementCount && card(null, nothingWaits(isFiltered, next)), pager(query, next));
   });
 }

@@ -16,6 +16,7 @@ const marked = (words, pattern, show) =>
 
 function pageOf({ kind, subject }) {
   if (kind.startsWith("trigger_")) return `#/schedules?${new URLSearchParams({ name: subject })}`;
+  if (kind === "failed_tasks") return `#/tasks?${new URLSearchParams({ state: "failed,lost", handler: subject })}`;
   return { clean_up: CLEAN_UPS_PAGE, paused_tasks: tasksInState("paused"), paused_runs: "#/runs?state=paused" }[kind];
 }
 

@@ -14,14 +14,16 @@ export function liveText(path, signal) {
 
   function addPart(name) {
     if (!parts.size) element.append(card(t("Live text"), body));
-    const part = { text: h("pre", { tabindex: 0 }), warning: note(t("This preview is incomplete.")) };
+    const part = { discarded: "", text: h("pre", { tabindex: 0 }), warning: note(t("This preview is incomplete.")) };
     body.append(h("div", {}, name && h("h3", {}, name), part.text, part.warning));
     parts.set(name, part);
     return part;
   }
 
   function show(piece) {
-    const { text, warning } = parts.get(piece.name) ?? addPart(piece.name);
+    const part = parts.get(piece.name) ?? addPart(piece.name);
+    const { text, warning } = part;
+    if (piece.restart) part.discarded = text.textContent || part.discarded;
     const wasAtBottom = text.scrollHeight - text.scrollTop - text.clientHeight < 2;
     if (piece.restart) text.replaceChildren();
     text.append(piece.text);
@@ -29,9 +31,19 @@ export function liveText(path, signal) {
     warning.hidden = !piece.incomplete;
   }
 
+  /** Bring back what the server has discarded with a cancelled attempt, since the visitor was reading it. */
+  function keepCancelledText() {
+    for (const { text, warning, discarded } of parts.values()) {
+      if (text.textContent || !discarded) continue;
+      text.append(discarded);
+      warning.hidden = false;
+    }
+  }
+
   function onEvent(name, data) {
     if (name === "text") show(data);
     ended = name === "end";
+    if (ended && data.state === "cancelled") keepCancelledText();
   }
 
   function connect() {

@@ -2,7 +2,7 @@
 
 import { get, items } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { duration, moment, number, percent, secondsBetween, shortened, text } from "../lib/format.js";
+import { duration, moment, number, percent, secondsBetween, shortened } from "../lib/format.js";
 import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { CHECKBOX, filterValues, pagedList } from "../lib/lists.js";
@@ -10,6 +10,7 @@ import { follow } from "../lib/live.js";
 import { failureText, serverText, waitText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
 import { cost, details } from "../lib/usage.js";
+import { textBlock } from "../lib/values.js";
 import {
   action,
   badge,
@@ -198,7 +199,7 @@ export function taskPage({ root, id, signal }) {
       why && why.waits_for !== "event" && whyCard(why),
       cleanUpCard(task.unfinished_clean_up),
       argumentsCard(asked.answer),
-      succeeded && card(t("Result"), h("pre", {}, shortened(text(task.result, 2), 100_000))),
+      succeeded && card(t("Result"), textBlock(task.result)),
       failureCard(task.failure),
     );
     update(rest, stepsCard(steps), logCard(lines), historyCard(history));

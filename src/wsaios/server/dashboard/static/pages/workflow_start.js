@@ -56,11 +56,18 @@ const optionalTextControl = () => ({
   toJson: (words) => JSON.stringify(words || null),
 });
 
+/** Return a number as JSON with the same digits. JSON itself has no .5, 5., +5 or 05. */
+function numberJson(words) {
+  const [, sign, whole, fraction, exponent = ""] = /^([-+]?)(\d*)(?:\.(\d*))?([eE][-+]?\d+)?$/.exec(words.trim()) ?? [];
+  if (!whole && !fraction) return null;
+  return `${sign.replace("+", "")}${BigInt(whole)}${fraction ? `.${fraction}` : ""}${exponent}`;
+}
+
 const numberControl = () => ({
   tag: "input",
   attributes: { inputmode: "decimal" },
   initial: JSON.stringify,
-  toJson: (words) => (isJson(words) && typeof JSON.parse(words) === "number" ? words : null),
+  toJson: numberJson,
   problem: t("Enter a number, such as 12 or 0.5."),
 });
 
@@ -157,8 +164,10 @@ function showWrongValues(fields, error) {
 // A page that is served without TLS has no crypto.randomUUID.
 const newIdempotencyKey = () => `dashboard-${crypto.getRandomValues(new BigUint64Array(2)).join("-")}`;
 
-export function startForm(workflow, definition) {
-  const fields = Object.entries(definition.input ?? {}).map(([name, declaration]) => inputField(name, declaration));
+/** Return the form. A stored definition has its keys sorted, so `order` has the inputs as they were declared. */
+export function startForm(workflow, definition, order) {
+  const names = new Set([...order, ...Object.keys(definition.input ?? {})]);
+  const fields = [...names].map((name) => inputField(name, definition.input[name]));
   const budget = budgetField();
   // Until the form is edited, sending it again finds the same run.
   let idempotencyKey = newIdempotencyKey();

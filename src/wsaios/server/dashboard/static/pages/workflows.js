@@ -82,7 +82,9 @@ export async function workflowPage({ root, id, query, signal }) {
   const lists = h("div");
   const isSplit = Object.keys(workflow.route).length > 1;
   const splitNote = isSplit && note(t("New runs use {0}. These are the inputs of v{1}.", routeText(workflow), latest));
-  const start = hasRole("submitter") && card(t("New run"), splitNote, startForm(workflow.name, latestDefinition));
+  const start =
+    hasRole("submitter") &&
+    card(t("New run"), splitNote, startForm(workflow.name, latestDefinition, latestVersion(workflow).inputs));
   update(
     root,
     itemHeading("workflows", t("Workflows"), workflow.name),

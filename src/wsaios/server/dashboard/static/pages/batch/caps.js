@@ -2,44 +2,69 @@
 import { patch, post } from "../../lib/api.js";
 import { h, refresh } from "../../lib/dom.js";
 import { field, fieldRow, numbersIn } from "../../lib/fields.js";
+import { dialogButton, formDialog } from "../../lib/form_dialog.js";
 import { t } from "../../lib/language.js";
 import { busy } from "../../lib/widgets.js";
 
 export const costLabel = (currency) => (currency ? t("Maximum cost in {0}", currency) : t("Maximum cost"));
 
-export const costField = (currency, value, hint) =>
+export const costField = (currency, attributes, hint) =>
   field(
     costLabel(currency),
     "input",
-    { type: "number", name: "max_cost", min: 0, step: "any", value, placeholder: t("No limit") },
+    { type: "number", name: "max_cost", min: 0, step: "any", placeholder: t("No limit"), ...attributes },
     hint,
   );
 
-export const tokenField = (value) =>
+export const tokenField = (attributes) =>
   field(t("Token budget"), "input", {
     type: "number",
     name: "token_budget",
     min: 1,
-    value,
     placeholder: t("No limit"),
+    ...attributes,
   });
 
 export const capsIn = (data) => numbersIn(data, "max_cost", "token_budget");
 
+const savedCaps = new Set();
+
+export const noteSavedCap = (id) => savedCaps.add(id);
+
+/** Return a warning for work that is at its cap although the visitor has saved a new one. It may look just as before. */
+export const savedCapWarning = (id) =>
+  savedCaps.has(id) &&
+  h("p", { class: "warning", role: "status" }, t("The cap was saved, but it is still too low. Enter a higher one."));
+
+/** Return the fields with a batch's caps. Their ids differ from those of the form for a new batch. */
+function capFields({ definition }, currency) {
+  // A PATCH can raise a cap but not remove it, so an emptied field would have no effect.
+  const own = (name) => ({ id: `raised-${name}`, value: definition[name], required: definition[name] != null });
+  return fieldRow(costField(currency, own("max_cost")), tokenField(own("token_budget")));
+}
+
+async function raiseCaps(batch, data) {
+  await patch(`/batches/${batch.id}`, capsIn(data));
+  await post(`/batches/${batch.id}/resume`);
+  noteSavedCap(batch.id);
+}
+
 /** Return a form that changes the caps of a paused batch, and resumes it. */
 export function raiseCapsForm(batch, currency) {
-  const onsubmit = busy(async () => {
-    await patch(`/batches/${batch.id}`, capsIn(new FormData(form)));
-    await post(`/batches/${batch.id}/resume`);
-    refresh();
-  });
+  const onsubmit = busy(() => raiseCaps(batch, new FormData(form)).then(refresh));
   const form = h(
     "form",
     { class: "caps", onsubmit },
-    fieldRow(costField(currency, batch.definition.max_cost), tokenField(batch.definition.token_budget)),
+    capFields(batch, currency),
     h("button", { class: "primary" }, t("Save and resume")),
   );
-  // A PATCH can raise a cap but not remove it, so an emptied field would have no effect.
-  for (const input of form.querySelectorAll("input[value]")) input.required = true;
   return form;
+}
+
+/** Return a button that does the same in a dialog, for a page that is a form itself. */
+export function raiseCapsButton(batch, currency, signal, onRaised) {
+  const title = t("Raise the cap");
+  const save = (data) => raiseCaps(batch, data).then(() => void onRaised());
+  const open = () => formDialog({ title, content: capFields(batch, currency), save, signal });
+  return dialogButton(title, open, { type: "button", "data-batch": batch.id });
 }

@@ -7,7 +7,7 @@ import { serverText, waitText } from "../../lib/messages.js";
 import { hasRole } from "../../lib/roles.js";
 import { currencyOf, money } from "../../lib/usage.js";
 import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
-import { raiseCapsForm } from "./caps.js";
+import { raiseCapsForm, savedCapWarning } from "./caps.js";
 import { countLabel, hasParts, rowTitle } from "./parts.js";
 
 export const GROUPED_ERRORS = 500;
@@ -43,17 +43,18 @@ const stopReasonsOfParts = () => ({
 export const isAtCap = (batch) => batch.stopped?.reason === "cap" && !batch.finished;
 
 /** Return why a batch has stopped, or what its `hold` says that it waits for; nothing if it simply runs. */
-export function statusCard(batch, hold, { changeable = true } = {}) {
+export function statusCard(batch, hold, { capControl = raiseCapsForm } = {}) {
   if (batch.stopped) {
     const { reason, message } = batch.stopped;
     const reasons = hasParts(batch) ? stopReasonsOfParts() : stopReasons();
-    const raisable = changeable && hasRole("operator") && isAtCap(batch);
+    const raisable = hasRole("operator") && isAtCap(batch);
     return attention(
       t("Why it stopped"),
       h("p", {}, reasons[reason]),
       // The form has the amounts of a cap's message already, with their currency.
       !raisable && h("pre", {}, serverText(message)),
-      raisable && raiseCapsForm(batch, currencyOf(batch.handler)),
+      isAtCap(batch) && savedCapWarning(batch.id),
+      raisable && capControl(batch, currencyOf(batch.handler)),
     );
   }
   if (!hold || batch.paused) return null;

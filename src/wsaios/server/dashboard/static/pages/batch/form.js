@@ -162,7 +162,9 @@ function jsonIn(data, name, label) {
 function labelsIn(data) {
   const text = data.get("labels").trim();
   if (!text) return undefined;
-  const lines = text.split(text.includes("\n") ? "\n" : /[,，]/).filter((line) => line.trim());
+  // As with --labels, only a list without ASCII commas is split at Chinese ones, which a label may contain.
+  const separator = ["\n", ","].find((mark) => text.includes(mark)) ?? /[，、]/;
+  const lines = text.split(separator).filter((line) => line.trim());
   const pairs = lines.map((line) =>
     line
       .trim()

@@ -8,6 +8,7 @@ import { showError } from "../../lib/notice.js";
 import { unsuccessful } from "../../lib/samples.js";
 import { cost } from "../../lib/usage.js";
 import { busy, card, empty, facts, link, note, table } from "../../lib/widgets.js";
+import { raiseCapsButton } from "./caps.js";
 import { statusCard } from "./cards.js";
 import { fileOptionsColumns } from "./file.js";
 import { accuracyText, gradeCards, intervalText, projectionText, readWrongRows } from "./grades.js";
@@ -21,7 +22,8 @@ const modelOf = ({ handler }) => handler.replace(/^model\//, "");
 export const sampleSize = (form) => Number(form.elements.sample.value) || SAMPLE_ROWS;
 
 /** Show a trial in `panel`, and keep it current until it has finished or paused. */
-async function followTrial(panel, id, signal) {
+async function followTrial(panel, id, signal, onResumed) {
+  const capControl = (batch, currency) => raiseCapsButton(batch, currency, signal, onResumed);
   const [path, readRows] = [`/batches/${id}`, rowReader(id)];
   await follow(path, signal, async () => {
     const batch = await get(path);
@@ -41,7 +43,7 @@ async function followTrial(panel, id, signal) {
     );
     update(
       panel,
-      h("div", {}, statusCard(batch, hold, { changeable: false })),
+      h("div", {}, statusCard(batch, hold, { capControl })),
       card(
         null,
         h("header", {}, h("h2", {}, t("Trial")), h("div", { class: "actions" }, !hasStopped && cancel)),
@@ -145,7 +147,9 @@ export function trialBoard(signal, { runAll, onRunning }) {
     draw();
     onRunning(id !== null);
     if (id === null) return;
-    await followTrial(panel, id, own.signal).finally(() => own.signal.aborted || onRunning(false));
+    await followTrial(panel, id, own.signal, () => show(id).catch(showError)).finally(
+      () => own.signal.aborted || onRunning(false),
+    );
     if (!own.signal.aborted) await reload();
   }
   return {

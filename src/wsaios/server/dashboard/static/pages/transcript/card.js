@@ -3,6 +3,7 @@ import { items } from "../../lib/api.js";
 import { arrange, h, update } from "../../lib/dom.js";
 import { duration, moment, number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { serverText } from "../../lib/messages.js";
 import { busy, note } from "../../lib/widgets.js";
 import { stepTable } from "../task_details.js";
 import { costOf, entryView } from "./entries.js";
@@ -101,11 +102,10 @@ export function transcriptCard(id, signal) {
       shown.map(({ article }) => article),
     );
     drawTimeline(entries, shown);
-    const lacksRequests = entries.some((entry) => entry.kind === "model" && entry.input === null);
+    const remarks = [...new Set(entries.map((entry) => entry.note).filter(Boolean))];
     update(
       notes,
-      lacksRequests &&
-        note(t("Requests were not kept. To see them for new tasks, set keep_requests = true under [payloads].")),
+      remarks.map((words) => h("div", { class: "note" }, serverText(words))),
       entries.length < total && note(t("Loaded {0} of {1} entries…", number(entries.length), number(total))),
     );
   }

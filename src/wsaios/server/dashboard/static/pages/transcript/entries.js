@@ -112,10 +112,19 @@ function content(entry, task, tools, status) {
   return ["approval", "wait_for"].includes(entry.kind) ? waitView(entry, task, status) : stepView(entry);
 }
 
+/** Return "approved" or "rejected" for a wait whose answer has decided that. A tool runs only if it is approved. */
+function decisionOf({ kind, result }) {
+  if (!["approval", "wait_for"].includes(kind)) return null;
+  const approved = isObject(result) ? result.approved : result;
+  if (approved === true) return "approved";
+  return approved === false || kind === "approval" ? "rejected" : null;
+}
+
 /** Show an entry of a task. `input` and `tools` come from `ToolHistory`. */
 export function entryView(entry, task, { input, tools }) {
   const state = stateOf(entry);
-  const status = h("span", { class: "status" }, state !== "succeeded" && badge(state));
+  const outcome = state === "succeeded" ? decisionOf(entry) : state;
+  const status = h("span", { class: "status" }, outcome && badge(outcome));
   return h(
     "article",
     { class: "entry", tabindex: -1, "data-kind": entry.kind, "data-state": state },
@@ -127,7 +136,6 @@ export function entryView(entry, task, { input, tools }) {
       entryHeader(entry, status),
       content(entry, task, tools, status),
       entry.error && h("div", { class: "words error" }, serverText(entry.error)),
-      entry.note && h("div", { class: "note" }, serverText(entry.note)),
     ),
   );
 }

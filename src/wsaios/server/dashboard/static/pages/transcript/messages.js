@@ -5,10 +5,20 @@ import { t } from "../../lib/language.js";
 import { folded } from "../../lib/widgets.js";
 import { briefValue, foldedJson, longText } from "./texts.js";
 
+const PYTHON_TOKEN = /'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|True|False|None/g;
+const PYTHON_CONSTANTS = { True: "true", False: "false", None: "null" };
+const JSON_ESCAPES = { "\\'": "'", '"': '\\"', "\\x": "\\u00" };
+
+/** Turn the text of a Python dict or list into JSON. The OpenAI Agents SDK sends a tool's result in that form. */
+function jsonOfPython(words) {
+  const quoted = (token) => `"${token.slice(1, -1).replace(/\\.|"/g, (mark) => JSON_ESCAPES[mark] ?? mark)}"`;
+  return words.replace(PYTHON_TOKEN, (token) => PYTHON_CONSTANTS[token] ?? quoted(token));
+}
+
 /** Return the JSON of a value, or of the value that a string spells, so that a result matches what was sent of it. */
 function canonical(value) {
   try {
-    return JSON.stringify(typeof value === "string" ? JSON.parse(value) : value);
+    return JSON.stringify(typeof value === "string" ? JSON.parse(jsonOfPython(value)) : value);
   } catch {
     return JSON.stringify(value);
   }
