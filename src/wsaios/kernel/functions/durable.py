@@ -167,6 +167,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         must_stream, omits_echo: As in `Attempt`.
         polls: The step is returned as it is, even if it has not ended.
+        follows_us: For an undo that a deploy has put before stored steps, the start of the step before it, or 0.
     """
 
     name: str
@@ -180,6 +181,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     polls: bool = False
     fingerprint: str = ""
     omits_echo: bool = False
+    follows_us: int | None = None
 
 
 class ModelWait(msgspec.Struct, frozen=True, array_like=True):

@@ -389,6 +389,36 @@ async def test_a_replay_continues_the_function_once_it_is_fixed(scheduler, effec
     assert effects == ["hold", "free 7A"]
 
 
+@pytest.mark.parametrize("earlier", [[], ["check"]])
+@pytest.mark.parametrize("kind", ["step", "call"])
+async def test_a_replay_from_an_undo_that_a_deploy_added_repeats_its_block(scheduler, effects, kind, earlier):
+    is_deployed = False
+
+    @scheduler.handler()
+    async def hold():
+        effects.append("hold")
+
+    @scheduler.handler()
+    async def book(context: Context):
+        for name in earlier:
+            await context.step(name, effects.append, name)
+        async with context.on_cancel("undo", "free", {"seat": "7A"}) if is_deployed else nullcontext():
+            await getattr(context, kind)("hold", hold)
+            await context.wait_for("confirmed")
+            await context.wait_for("paid")
+
+    task = await scheduler.submit("book")
+    await has_step(task, "confirmed", "waiting")
+    await suspended(task)
+    is_deployed = True
+    await task.signal("confirmed")
+    await has_step(task, "paid", "waiting")
+    await task.cancel()
+    await has_step(task, "undo")
+    await scheduler.replay(task.id, from_step="undo")
+    await eventually(lambda: effects == [*earlier, "hold", "free 7A", "hold"])
+
+
 async def test_code_without_steps_may_run_in_finally_around_a_wait(scheduler):
     @scheduler.handler()
     async def book(context: Context):
