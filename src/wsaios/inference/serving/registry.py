@@ -90,11 +90,9 @@ def declaration(name: str, backend: object, options: Mapping[str, Any]) -> tuple
     Raises:
         InvalidInput: names the argument.
     """
-    if backend in (None, OPENAI) and name.startswith(LOCAL_FORM):
+    if backend is None and name.startswith(LOCAL_FORM):
         backend = TRANSFORMERS
         options = {"model": _local_name(name), **options}
-    if backend == OPENAI:
-        backend = backend_in(name) or OPENAI
     options = dict(options)
     if backend is None:
         key_function = _take_key_function(with_backend(name, options).get("backend", OPENAI), options)

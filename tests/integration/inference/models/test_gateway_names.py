@@ -129,3 +129,15 @@ def test_adding_a_backend_pays_for_nothing_again(service, backend, options):
     declare(service, more=f'backend = "{backend}"')
     assert results(**options) == ["native"] * 6
     assert len(service.requests) == 6
+
+
+@pytest.mark.parametrize("name", [CLAUDE, "hf:maker/model"])
+async def test_a_backend_given_in_code_counts_although_the_models_own_name_has_a_prefix(service, monkeypatch, name):
+    monkeypatch.setenv("ANTHROPIC_API_KEY", "meant-for-anthropic")
+    scheduler = wsaios.Scheduler("sqlite:///:memory:")
+    scheduler.add_model(name, backend="openai", base_url=service.url)
+    async with scheduler:
+        task = await scheduler.submit(f"model/{name}", {"prompt": "hello"}, max_attempts=1)
+        assert await task.result(timeout_s=30) == "HELLO"
+    assert sent(service) == {("/v1/chat/completions", name)}
+    assert "meant-for-anthropic" not in str(service.requests)

@@ -255,6 +255,6 @@ def test_settings_that_cannot_apply_are_refused():
 
 
 def test_the_prefix_chooses_the_backend_and_the_provider_has_a_published_price():
-    assert {declaration(JEV, backend, {})[0].backend for backend in (None, "openai")} == {"system-one"}
+    assert declaration(JEV, None, {})[0].backend == "system-one"
     (rates,) = published_price("https://api.typesafe.ai/v1", "jev-latest").periods[0].rates
     assert (rates.input > 0, rates.output) == (True, 0)
