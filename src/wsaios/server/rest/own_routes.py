@@ -39,7 +39,7 @@ class OwnRoutes:
     def _problem(self) -> str:
         routes = self._router.routes
         own = [route for route in routes if id(route) not in self._built_in]
-        built_in = [route for route in self._built_in.values() if isinstance(route, Route)]
+        built_in = [route for route in self._built_in.values() if isinstance(route, Route | Mount)]
         hidden = [
             f"{method} {path}"
             for method, path in _declared(own, "", [routes])
@@ -76,8 +76,10 @@ def _accepts(route: Route, method: str) -> bool:
     return not is_endpoint_class or hasattr(route.endpoint, method.lower())
 
 
-def _hides(built_in: Route, method: str, path: str) -> bool:
+def _hides(built_in: Route | Mount, method: str, path: str) -> bool:
     """Return whether a built-in route takes all requests for a declared path, whatever its parameters are called."""
+    if isinstance(built_in, Mount):
+        return path.startswith(f"{built_in.path}/")
     if _CATCH_ALL in path and _CATCH_ALL not in built_in.path:
         return False
     return _accepts(built_in, method) and built_in.path_regex.match(path) is not None

@@ -77,6 +77,12 @@ async def test_a_narrower_route_that_could_never_answer_is_refused(server, app):
     assert "PATCH /api/v1/goals/mine" in await refusal(server)
 
 
+@pytest.mark.parametrize("path", ["/ui/report", "/ui/{rest:path}", "/docs/static/logo.png"])
+async def test_a_route_below_a_built_in_mount_is_refused(server, app, path):
+    app.post(path)(own_answer)
+    assert f"answers POST {path};" in await refusal(server)
+
+
 async def test_an_endpoint_class_is_refused_only_for_the_methods_that_it_has(server, app):
     class Own(HTTPEndpoint):
         async def post(self, _request):
