@@ -34,6 +34,7 @@ _STORED: Final = {
     "wsaios.sdk.agents.block": "wsaios.sdk.clients.block",
     "wsaios.sdk.agents.tools": "wsaios.sdk.clients.tools",
     "wsaios.sdk.agents.transport": "wsaios.sdk.clients.transport",
+    "wsaios.sdk.client.blocking": "wsaios.sdk.remote.blocking",
     "wsaios.sdk.client.blocking_operations": "wsaios.sdk.remote.blocking_operations",
     "wsaios.sdk.client.client": "wsaios.sdk.remote.client",
     "wsaios.sdk.client.transaction": "wsaios.sdk.remote.transaction",
