@@ -1,5 +1,6 @@
 """Validate the name of a chat, a message and the options of its turn."""
 
+import mimetypes
 import re
 from collections.abc import Mapping
 from typing import Any, Final
@@ -54,8 +55,9 @@ def check_message(message: NewMessage) -> None:
 
 
 def media_type_of(name: str, content: bytes) -> str:
-    """Return the media type of a file from its content. Raises `InvalidInput` unless it is an image or a PDF."""
-    if (kind := media_type(content)) is None:
+    """Return the media type of a file by its content, or else its name. Raises `InvalidInput` for other types."""
+    kind = media_type(content) or mimetypes.guess_type(name)[0] or ""
+    if not content or kind not in MEDIA_TYPES:
         raise _unsupported(name)
     return kind
 

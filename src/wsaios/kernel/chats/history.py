@@ -22,8 +22,11 @@ def history_of(turns: Sequence[ChatTurn], api: Api) -> list[Item]:
     first_with_files = _first_with_files(turns)
     items: list[Item] = []
     for position, turn in enumerate(turns):
-        items.append(_user_message(turn, api, with_files=position >= first_with_files))
-        if turn is not turns[-1]:
+        is_last = turn is turns[-1]
+        # A provider that has refused a damaged file would refuse every later turn too.
+        with_files = position >= first_with_files and (is_last or turn.state != "failed")
+        items.append(_user_message(turn, api, with_files=with_files))
+        if not is_last:
             items += _answer(turn, api)
     return items
 

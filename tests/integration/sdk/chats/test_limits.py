@@ -5,6 +5,7 @@ from base64 import b64encode
 import pytest
 
 from tests.acceptance.model_service import chat as answer
+from tests.acceptance.model_service import error as provider_error
 from tests.integration.sdk.agents.helpers import async_client, failure_of
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import PDF, PHOTO, PNG, lines_of, say
@@ -44,6 +45,18 @@ async def test_a_file_is_stored_once_and_reaches_the_model_at_every_turn(chat, s
     assert max(path.stat().st_size for path in tmp_path.glob("work.db*")) < 2 * len(PHOTO)
 
 
+async def test_a_file_that_the_provider_refuses_fails_only_its_own_turn(chat, service):
+    service.script = lambda _: provider_error(400, "invalid image")
+    assert "invalid image" in str(await failure_of(await chat.send("Look", files=[("photo.jpg", b"no image")])))
+    service.script = lambda _: answer("OK")
+    await say(chat, "Well?")
+
+    assert lines_of(service.requests[-1].body["messages"]) == [
+        "user: (The file photo.jpg was attached here, and is no longer shown.)\nLook",
+        "user: Well?",
+    ]
+
+
 async def test_files_are_read_back(on_each_database):
     chat = on_each_database.chat("obey", "T-1", tenant="ann")
     await say(chat, "Look", files=[("label.png", PHOTO), ("invoice.pdf", PDF)])
@@ -77,6 +90,7 @@ async def test_the_oldest_files_give_way_to_a_note_when_a_request_would_be_too_l
         ({"files": [3]}, "must be a path or a"),
         ({"files": ["missing.png"]}, "cannot read missing.png"),
         ({"files": [("notes.txt", b"hello")]}, "'notes.txt' is not a JPEG"),
+        ({"files": [("empty.png", b"")]}, "'empty.png' is not a JPEG"),
         ({"files": [("a.png", PNG)] * 21}, "may have 20 files, not 21"),
         ({"files": [("a.png", PHOTO)] * 9}, "a message's limit is 20,971,520"),
         ({"when_busy": "reject"}, "'queue' or 'interrupt'"),
