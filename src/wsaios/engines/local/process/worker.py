@@ -205,7 +205,6 @@ class Worker:
                 attempt.saved,
                 attempt.traceparent,
                 attempt.gpus,
-                attempt.cleans,
                 is_step=attempt.is_step,
                 hints=attempt.hints,
                 order_key=attempt.order_key,
