@@ -92,6 +92,5 @@ async def yes_or_no(question: str, context):
 
 
 @scheduler.handler()
-async def endless_text(context):
-    context.write("Once upon a time")
-    await asyncio.Event().wait()
+async def story(context):
+    return await context.call("story", "model/teller", {"prompt": "Tell a story."}, stream=True)

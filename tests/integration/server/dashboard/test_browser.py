@@ -980,7 +980,7 @@ def test_an_admin_creates_a_key_sees_its_tenants_usage_and_revokes_it(served, pa
     problem(http.get("/tenants"), 403)
     press(page, "中文")
     usage = card(page, "租户与配额").locator("tr", has_text="acme")
-    for words in ("1 / 4", "/ 5 MB", "0.25 USD / 0.30 USD"):
+    for words in ("1 / 4", "/ 5 MB", "0.25 / 0.30 USD"):
         expect(usage).to_contain_text(words)
     row = card(page, "密钥列表").locator("tr", has_text=HTML)
     row.get_by_role("button", name="吊销").click()

@@ -1,9 +1,12 @@
 """What an operator needs to finish a job without leaving the dashboard, in Chromium."""
 
 import json
+import shlex
+import sys
 
 import pytest
 
+from tests.forking import forked
 from tests.integration.server.dashboard.pages import ENGLISH, expect, open_form, open_page, press, shows_state
 from tests.integration.server.service.helpers import finished, ok, submit, unique
 from tests.servers.wsaios_serve import ADMIN_KEY
@@ -51,12 +54,16 @@ def test_a_search_ignores_spaces_and_says_that_it_needs_whole_values(page, key, 
     expect(page.get_by_label("Argument")).to_be_focused()
 
 
-def test_the_entry_for_failed_tasks_links_to_them_and_keeps_to_the_tenant(page, key, http):
+def test_the_entry_for_failed_tasks_links_to_them_and_keeps_to_the_tenant(served, page, key, http):
+    finished(served.http, f"/tasks/{submit(served.http, 'second_time', {'name': unique()})}")
     task = submit(http, "second_time", {"name": unique()})
     tenant = finished(http, f"/tasks/{task}")["tenant"]
     t = open_page(page, key, "#/overview", chinese=True)
     entry = page.locator("[data-kind=failed_tasks]")
     expect(entry.locator("code").first).to_contain_text(f"--tenant {tenant}")
+    _, *listing = shlex.split(entry.locator("code").first.inner_text())
+    command = [sys.executable, "-m", "wsaios", *listing, "--ids", "--ledger", served.default_ledger]
+    assert forked.run(command, capture_output=True, text=True, check=True).stdout.split() == [task]
     expect(entry).to_contain_text("最近一个是")
     words = entry.inner_text()
     for foreign in (*entry.locator("code").all_inner_texts(), "no luck</b> for"):
@@ -65,15 +72,6 @@ def test_the_entry_for_failed_tasks_links_to_them_and_keeps_to_the_tenant(page, 
     entry.get_by_role("link", name=t("Show")).click()
     expect(page.locator("tbody")).to_contain_text(task)
     expect(page.get_by_role("button", name=t("Replay failed tasks"))).to_be_visible()
-
-
-def test_cancelling_keeps_the_text_that_was_being_read(page, key, http):
-    open_page(page, key, f"#/tasks/{submit(http, 'endless_text')}")
-    expect(page.locator(".live-text pre")).to_have_text("Once upon a time")
-    ok(http.post(f"/tasks/{page.url.rpartition('/')[2]}/cancel", json={}))
-    shows_state(page, "cancelled")
-    expect(page.get_by_text("This preview is incomplete.")).to_be_visible()
-    expect(page.locator(".live-text pre")).to_have_text("Once upon a time")
 
 
 def test_a_runs_long_input_and_result_can_be_read_or_downloaded_whole(page, key, http):

@@ -12,6 +12,7 @@ import pytest
 from tests.acceptance.docs.documents import DOCS, blocks
 from tests.forking import forked
 from tests.integration.server.dashboard.pages import expect, shows_state, sign_in
+from tests.integration.server.service.helpers import ok, submit
 from tests.polling import until
 from tests.servers.streaming_service import streaming_service
 from tests.servers.wsaios_copy import ROOT, CopyProcess
@@ -38,6 +39,24 @@ def test_the_task_page_shows_live_text_as_text(served, page):
     shows_state(page, "succeeded")
     expect(page.locator(".live-text pre")).to_have_text("<b>Dear</b> Ada")
     expect(page.get_by_text("This preview is incomplete.")).to_be_hidden()
+
+
+def test_cancelling_keeps_the_text_that_was_being_read(browser, tmp_path):
+    gate = threading.Event()
+    with streaming_service() as provider, browser.new_page() as page:
+        provider.script = lambda _: ["Once upon a time", gate]
+        (tmp_path / "wsaios.toml").write_text(
+            f'[lanes.narrow]\nslots = 1\n[models.teller]\nbase_url = "{provider.url}"\n'
+        )
+        app = "tests.integration.server.dashboard.app:scheduler"
+        with Served(tmp_path, "--app", app, env=provider.environment) as server:
+            task = submit(server.http, "story")
+            sign_in(page, ADMIN_KEY, f"{server.url}/ui/#/tasks/{task}")
+            expect(page.locator(".live-text pre")).to_have_text("Once upon a time")
+            ok(server.http.post(f"/tasks/{task}/cancel", json={}))
+            expect(page.get_by_text("This preview is incomplete.")).to_be_visible()
+            expect(page.locator(".live-text pre")).to_have_text("Once upon a time")
+            gate.set()
 
 
 @contextmanager

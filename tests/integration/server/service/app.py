@@ -55,3 +55,8 @@ class Upper:
 
 scheduler.add_model("upper", Upper)
 scheduler.add_model("instructed", Upper, system="Never offer a discount above ten percent.")
+
+
+@scheduler.handler()
+async def halve(amount: float):
+    return amount / 2

@@ -98,7 +98,9 @@ def test_a_file_becomes_a_batch(http, name, content, fields):
     batch = ok(upload(http, name, content, handler="add", options='{"name": "mine"}', **fields), 201)
     assert results(http, batch) == [3, 4]
     notes = {"notes": batch["notes"]} if "notes" in batch else {}
-    assert ok(http.get(f"/batches/{batch['id']}"))["meta"] == {"name": "mine", "file": name} | notes
+    meta = ok(http.get(f"/batches/{batch['id']}"))["meta"]
+    meta.pop("input_style", None)  # test_download_style.py checks its effect
+    assert meta == {"name": "mine", "file": name} | notes
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,12 @@ def test_a_csv_file_keeps_its_separators(http):
     assert ";" not in http.get(path, params={"format": "csv"}).text
 
 
+def test_a_fraction_in_a_result_gets_the_decimal_mark_of_the_file(http):
+    path = uploaded(http, "in.csv", b"amount;note\n-7,05;x\n1,5;y\n", handler="halve")
+    lines = http.get(path, params={"readable": True, "format": "csv"}).content.decode("utf-8-sig").splitlines()
+    assert lines[1:] == ["1;-3,525;", "2;0,75;"]
+
+
 def test_a_workbook_keeps_its_dates_and_its_texts(http):
     openpyxl = pytest.importorskip("openpyxl")
     noon = datetime.fromisoformat("2026-03-04T12:30")

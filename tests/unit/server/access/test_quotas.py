@@ -187,3 +187,8 @@ async def test_a_quota_counts_its_tenants_usage_in_its_period(monkeypatch, perio
         await server.quotas.check_usage("a")
     assert server.forwarded == [requests.GetUsage(tenant="a", since=date(2028, 1, first_day))]
     assert caught.value.retry_after_s == hours_left * 3600
+
+
+@pytest.mark.parametrize("wait_s, words", [(119, "119 s"), (121, "3 minutes"), (7200, "2 hours"), (2338492, "28 days")])
+def test_a_long_wait_for_a_quota_is_given_in_a_readable_unit(wait_s, words):
+    assert str(QuotaExceeded("acme", "cost", 5, wait_s)).endswith(f"try again in {words}")

@@ -69,7 +69,7 @@ const storeLimit = (limit) => patch("/limits", { limits: [limit] });
 const viewOf = (views, on) => views.find((view) => view.limit.on === on) ?? { limit: { on, running: {}, rates: {} } };
 
 const restartNote = () =>
-  note(t("It applies at once. What a model or handler declares is the default, and a restart restores [limits]."));
+  note(t("It applies at once. If wsaios.toml has this limit under [limits], a restart puts that one back."));
 
 async function changeDialog(signal, on) {
   const view = viewOf(await items("/limits"), on);
