@@ -8,7 +8,7 @@ from typing import Final, Protocol, TextIO
 
 from wsaios.batches.progress.eta import RateEstimator, span, speed
 from wsaios.batches.progress.streams import try_write
-from wsaios.kernel.costs.usage import Usage, format_money, format_usage
+from wsaios.kernel.costs.usage import Usage, format_usage, marked_cost
 from wsaios.kernel.message import Spelling, python_spelling, spell
 from wsaios.kernel.reports.views import amount
 from wsaios.tables.progress import ReadingProgress
@@ -301,5 +301,4 @@ def _usage_text(usage: Usage) -> str:
     """Format tokens and cost briefly."""
     size, suffix = next((unit for unit in _TOKEN_UNITS if usage.tokens >= unit[0]), (1, ""))
     tokens = f"{usage.tokens / size:.1f}{suffix}" if suffix else f"{usage.tokens:,}"
-    cost = format_money(usage.cost, usage.cost_usd)
-    return f", {tokens} tokens" + (f", cost {cost}" if usage.calls > usage.unpriced else "")
+    return f", {tokens} tokens" + (f", cost {marked_cost(usage)}" if usage.calls > usage.unpriced else "")

@@ -88,7 +88,7 @@ class LeaderHost(Host):
         connect_provider_batches(self.wiring, plan.registry.handlers, models)
         self._server = server_for(url, self.wiring, partial(RunDispatcher, self._runs, self._refuse_other_work))
         self._plugins = Plugins(None, self.wiring, plan.models.config, [])
-        self.wiring.service.inspector.endpoints_down = plan.models.endpoints_down
+        self.wiring.service.inspector.endpoint_outages = plan.models.outages
         plan.registry.connect(self.wiring.register_handler, Records(self._dispatcher.ask, ANSWERS))
 
     async def start(self, who: str) -> None:

@@ -35,8 +35,11 @@ def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
 def health_lines(health: "Health") -> Iterator[str]:
     """Format the report as text."""
     from wsaios.inference.weights import MINILM, pull_command
+    from wsaios.kernel.reports.views import amount
 
     counts = [f"{count:,} {word}" for word, count in (*health.live.items(), *health.ended.items())]
+    if health.failed_steps:
+        counts.append(f"including {amount(health.failed_steps, 'failed step')} of functions or runs")
     sync_ms = None if health.fdatasync_ms is None else f"{health.fdatasync_ms:.2f} ms"
     yield from fields(
         [

@@ -8,7 +8,7 @@ from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, plain, print_json, print_lines
 from wsaios.kernel.costs.quota import QuotaView
-from wsaios.kernel.costs.usage import format_cost
+from wsaios.kernel.costs.usage import format_cost, marked_cost
 from wsaios.kernel.tasks.limit import LimitView
 
 limit = typer.Typer(name="limit", help="Show and change limits and quotas.", no_args_is_help=True)
@@ -150,7 +150,7 @@ def _print_quota(view: QuotaView, *, as_json: bool) -> None:
     tokens = "no limit" if view.tokens is None else f"of {view.tokens:,}"
     rows = [
         ("tenant", view.tenant),
-        ("cost", f"{format_cost(view.used.cost)} used ({cost})"),
+        ("cost", f"{marked_cost(view.used)} used ({cost})"),
         ("tokens", f"{view.used.tokens:,} used ({tokens})"),
         ("resets", "never" if view.resets_at is None else f"{view.resets_at:%Y-%m-%d %H:%M} UTC"),
     ]

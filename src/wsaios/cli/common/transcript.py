@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.cli.terminal.output import printable
-from wsaios.kernel.costs.usage import format_cost
+from wsaios.kernel.costs.usage import marked_cost
 from wsaios.kernel.functions.transcript import Part, TranscriptStep
 from wsaios.kernel.reports.views import about, amount
 
@@ -73,7 +73,7 @@ def _heading(entry: TranscriptStep, *, names_conversation: bool) -> str:
         facts.append(about(entry.duration_s))
     if usage := entry.usage:
         facts.append(f"{usage.input_tokens:,} in, {usage.output_tokens:,} out")
-        facts.append("no price" if usage.calls and usage.unpriced == usage.calls else f"cost {format_cost(usage.cost)}")
+        facts.append("no price" if usage.calls and usage.unpriced == usage.calls else f"cost {marked_cost(usage)}")
     return "  ".join(facts)
 
 

@@ -11,7 +11,7 @@ from wsaios.batches.trial.method import method_fields, method_of
 from wsaios.cli.common.transcript import part_text
 from wsaios.cli.terminal.output import fields, plain, printable, table
 from wsaios.definitions.transcripts.messages import response_messages
-from wsaios.kernel.costs.usage import format_cost, format_usage
+from wsaios.kernel.costs.usage import format_usage, marked_cost
 from wsaios.kernel.functions.clean_ups import UnfinishedCleanUp
 from wsaios.kernel.functions.durable import TaskStep
 from wsaios.kernel.functions.transcript import Part
@@ -48,7 +48,7 @@ def batch_lines(views: Iterable[BatchView]) -> Iterator[str]:
             view.meta.get("name", ""),
             view.handler,
             view.rows,
-            view.done,
+            view.done - view.ended.get("cancelled", 0),
             unsuccessful_count(view),
             view.created_at,
             view.prompt_start or "",
@@ -286,7 +286,7 @@ def step_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
             step.state,
             f"{step.started_at:%Y-%m-%d %H:%M:%S}",
             "" if step.ended_at is None else about((step.ended_at - step.started_at).total_seconds()),
-            "" if step.usage is None else format_cost(step.usage.cost),
+            "" if step.usage is None else marked_cost(step.usage),
             step.child or "",
             _step_outcome(step),
         )

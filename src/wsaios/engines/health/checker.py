@@ -13,18 +13,25 @@ K = TypeVar("K", bound=Hashable)
 class Checker(Generic[K]):
     """Checks the servers that `targets` returns. `changed` is told when one becomes unhealthy, or healthy again.
 
+    `passed` is told about every check that a server passes.
+
     Attributes:
         verdicts: Why each server is unhealthy, or an empty string if it is healthy. One is missing until it has
             passed a check or become unhealthy.
     """
 
     def __init__(
-        self, config: HealthConfig, targets: Callable[[], Mapping[K, Target]], changed: Callable[[K, str], None]
+        self,
+        config: HealthConfig,
+        targets: Callable[[], Mapping[K, Target]],
+        changed: Callable[[K, str], None],
+        passed: Callable[[K], None] = lambda _: None,
     ) -> None:
         self.verdicts: dict[K, str] = {}
         self._config = config
         self._targets = targets
         self._changed = changed
+        self._passed = passed
         self._failures: dict[K, int] = {}
 
     def inherit(self, key: K, old: "Checker[K]", old_key: K) -> None:
@@ -57,3 +64,5 @@ class Checker(Generic[K]):
             self.verdicts[key] = problem
             if bool(before) != bool(problem):
                 self._changed(key, problem)
+        if not problem:
+            self._passed(key)

@@ -1,6 +1,7 @@
 """What is known about each endpoint of a model. It is only in memory, and outlasts an edit of the model."""
 
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Final
 
 from wsaios.config.sections.models import EndpointConfig
@@ -35,6 +36,9 @@ class Circuit:
         probe_at_s, pause_s: When an open circuit admits its next probe, and the time between two probes.
         is_probed: Whether a probe has been sent since the last call ended.
         hangs: Whether the last failure was a call that got no response in time.
+        is_unreachable: Whether the last outage was a failure to connect, which a passing health check disproves.
+        called_at: When the last call found the server up or down.
+        recovered_at: When a health check ended the outages, if no call has found the server down since.
     """
 
     failures: int = 0
@@ -44,6 +48,9 @@ class Circuit:
     pause_s: float = OPEN_S
     is_probed: bool = False
     hangs: bool = False
+    is_unreachable: bool = False
+    called_at: datetime | None = None
+    recovered_at: datetime | None = None
 
     @property
     def is_open(self) -> bool:

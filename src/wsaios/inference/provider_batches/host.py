@@ -197,7 +197,13 @@ class Failures:
         self._batch = batch
         self._handler = handler
         self._since_s = 0.0
+        self._latest = ""
         self.count = 0
+
+    @property
+    def latest(self) -> str:
+        """The error of the last request, if that has failed."""
+        return self._latest if self.count else ""
 
     async def add(self, error: Exception, *, sending: bool, hint: str = "") -> float:
         """Record a failure, and return how long to wait. Rows that are at the provider never fail because of it.
@@ -211,6 +217,7 @@ class Failures:
             name = encode(self._batch, "batch")
             host.log.warning("a request to the provider's batch API failed", batch=name, reason=str(error))
         self.count += 1
+        self._latest = str(error)
         definition = host.definition(self._batch)
         stop = None
         if cause in {Cause.ACCOUNT, Cause.REQUEST} or (not isinstance(error, OSError) and cause == Cause.NONE):

@@ -99,6 +99,12 @@ class RunningJob:
         finally:
             self._confirm()
 
+    @property
+    def problem(self) -> str:
+        """The error that holds the job up: that of its last request, or that of a creation which is unconfirmed."""
+        is_in_doubt = self.job.state == UNCONFIRMED and self._error is not None
+        return self._failures.latest or (str(self._error) if is_in_doubt else "")
+
     async def cancel(self) -> None:
         """Request the cancellation of a job that this process does not follow."""
         await self._save(await self._host.account_of(self.job).api.cancel(self.job.id))

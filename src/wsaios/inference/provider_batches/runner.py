@@ -72,6 +72,12 @@ class ProviderBatchRunner:
             return False
         return not self._host.provider_jobs.has_other_activity(batch)
 
+    def problem(self, batch: int) -> str | None:
+        """Return the error of the provider's batch API that holds a batch up, if any."""
+        of_jobs = [running.problem for running in self._jobs.values() if running.job.batch == batch]
+        of_senders = [failures.latest for (number, _), failures in self._failures.items() if number == batch]
+        return next(filter(None, of_jobs + of_senders), None)
+
     async def stop(self, grace_s: float) -> None:
         """Stop following the jobs, after cancelling those whose batches have ended."""
         host = self._host

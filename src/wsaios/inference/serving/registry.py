@@ -6,6 +6,7 @@ import os
 import time
 from collections.abc import Callable, Collection, Container, Mapping
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast
@@ -54,6 +55,7 @@ from wsaios.inference.weights import BUILT_IN, names_built_in
 from wsaios.kernel.costs.prices import PriceList, format_price
 from wsaios.kernel.errors import InvalidInput, UnknownModel
 from wsaios.kernel.ports.log import Log
+from wsaios.kernel.reports.views import EndpointOutages
 from wsaios.scheduler.api.records import Records
 
 _Keyed = TypeVar("_Keyed", ModelConfig, EndpointConfig)
@@ -200,14 +202,24 @@ class Models:
         model = self.served.get(name)
         return [] if model is None else model.backend.calls_in_flight()
 
-    def endpoints_down(self) -> dict[str, list[str]]:
-        """Return the addresses of the unhealthy endpoints, without their secrets, for each model that has any."""
-        down: dict[str, list[str]] = {}
+    def endpoint_health_as_of(self, name: str) -> list[datetime | None]:
+        """Return when the state of each endpoint of a model was last seen, if no health check keeps it current."""
+        model = self.served.get(name)
+        return [] if model is None else model.backend.health_as_of()
+
+    def outages(self) -> EndpointOutages:
+        """Return the unhealthy endpoints, and the models whose servers are back."""
+        outages = EndpointOutages()
         for name, model in self.served.items():
-            for label, health in zip(model.backend.labels(), model.backend.health(), strict=False):
+            backend = model.backend
+            for label, health, as_of in zip(backend.labels(), backend.health(), backend.health_as_of(), strict=False):
                 if health == "unhealthy":
-                    down.setdefault(name, []).append(label)
-        return down
+                    outages.down.setdefault(name, []).append(label)
+                    if as_of is not None:
+                        outages.down_as_of[label] = as_of
+            if (recovered_at := backend.recovered_at()) is not None:
+                outages.recovered_at[name] = recovered_at
+        return outages
 
     def add(self, name: str, config: ModelConfig, source: object = None) -> ServedModel:
         """Add a model, without loading it. `source` is the object that `declaration` returns."""

@@ -293,12 +293,20 @@ def format_usage(usage: Usage) -> str:
         written = _with_parts(usage.output_tokens, "out", {"reasoning": usage.reasoning_tokens})
         text += f" ({read}{';' if any(cache.values()) else ','} {written})"
     if usage.unpriced < usage.calls:
-        text += f", cost {'at least ' if usage.unpriced else ''}{format_money(usage.cost, usage.cost_usd)}"
+        text += f", cost {marked_cost(usage)}"
     if stated := describe_stated_cost(usage.stated_cost_usd, usage.cost_usd):
         text += f"; {stated}"
     if usage.estimated:
         text += f"; estimated for {usage.estimated:,} of {usage.calls:,} {'call' if usage.calls == 1 else 'calls'}"
     return text
+
+
+def marked_cost(usage: Usage) -> str:
+    """Format the cost of a usage, and say if it leaves out calls or rests on estimated tokens."""
+    cost = format_money(usage.cost, usage.cost_usd)
+    if usage.unpriced:
+        return f"at least {cost}"
+    return f"about {cost}" if usage.estimated else cost
 
 
 def describe_stated_cost(stated_cost_usd: float, cost_usd: float) -> str:

@@ -28,6 +28,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
         waits_for_provider: Whether nothing can happen until a provider's batch has ended.
         awaits_others: Whether rows wait for the answers that a provider owes to other batches.
         rate_limit: The provider's message, if the latest call that failed met a rate limit; otherwise None.
+        batch_api_error: If asked for, the error of the provider's batch API that holds the batch up, if any.
     """
 
     view: BatchView
@@ -38,6 +39,7 @@ class BatchProgress(msgspec.Struct, frozen=True):
     waits_for_provider: bool = False
     awaits_others: bool = False
     rate_limit: str | None = None
+    batch_api_error: str | None = None
 
 
 class HandlerInfo(msgspec.Struct, frozen=True):

@@ -47,6 +47,7 @@ class Status(msgspec.Struct, frozen=True):
         chat: The name of the chat that it is a turn of.
         has_lost_child: Whether it is a function that has not succeeded, and has called an ``at_most_once`` task that
             was lost. A replay may repeat that task, so replays of many tasks skip it.
+        is_step: Whether it is a step of a durable function or of a workflow run, and so is only repeated with that.
     """
 
     id: str
@@ -81,6 +82,7 @@ class Status(msgspec.Struct, frozen=True):
     needs_attention: bool = False
     chat: str | None = None
     has_lost_child: bool = False
+    is_step: bool = False
 
 
 class Why(msgspec.Struct, frozen=True):
@@ -337,6 +339,18 @@ class StepItem(msgspec.Struct, frozen=True):
     error: str | None
 
 
+class EndpointOutages(msgspec.Struct):
+    """What one process knows about the servers of its models. `down` and `down_as_of` are as in `Overview`.
+
+    Attributes:
+        recovered_at: By model, when a health check found a server back up that calls had found down.
+    """
+
+    down: dict[str, list[str]] = {}
+    down_as_of: dict[str, datetime] = {}
+    recovered_at: dict[str, datetime] = {}
+
+
 class Overview(msgspec.Struct, frozen=True):
     """A summary of a whole ledger. `live`, `ended` and `runs` count by state name.
 
@@ -352,6 +366,8 @@ class Overview(msgspec.Struct, frozen=True):
         cancelled_threads: By handler, the task id of each thread that holds a slot after a cancellation or a pause.
         failing_models: By handler, what is wrong with each model whose latest calls all failed, or whose calls wait.
         endpoints_down: By model, the addresses of its unhealthy endpoints.
+        endpoints_down_as_of: By address, the time of the last call to each of those that has no health check.
+        failed_steps: How many of the failed, lost and expired tasks in `ended` are steps; see `Status.is_step`.
     """
 
     live: dict[str, int]
@@ -368,6 +384,8 @@ class Overview(msgspec.Struct, frozen=True):
     cancelled_threads: dict[str, list[str]] = {}
     failing_models: dict[str, str] = {}
     endpoints_down: dict[str, list[str]] = {}
+    endpoints_down_as_of: dict[str, datetime] = {}
+    failed_steps: int = 0
 
 
 def about(seconds: float) -> str:

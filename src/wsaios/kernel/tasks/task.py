@@ -382,6 +382,11 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         return at_us
 
     @property
+    def is_step(self) -> bool:
+        """Whether it is a step of a workflow run or of a durable function. The index `outcome_step` repeats this."""
+        return self.step is not None or (self.durable is not None and self.durable.parent != 0)
+
+    @property
     def previous_state(self) -> int:
         """The state that the task had before its current one."""
         state, _, _, _ = self.history[-2]

@@ -27,6 +27,9 @@ class JobRunner(Protocol):
     def waits(self, batch: int) -> bool:
         """Return whether a batch has jobs, and nothing can be sent or collected until the provider has answered."""
 
+    def problem(self, batch: int) -> str | None:
+        """Return the error of the provider's batch API that holds a batch up, if any."""
+
     async def stop(self, grace_s: float) -> None:
         """Stop following the jobs, after cancelling those whose batches have ended."""
 
@@ -70,6 +73,10 @@ class ProviderLane:
     def waits(self, batch: int) -> bool:
         """Return whether a batch only waits for its provider."""
         return self._runner is not None and self._runner.waits(batch)
+
+    def problem(self, batch: int) -> str | None:
+        """Return the error of the provider's batch API that holds a batch up, if any."""
+        return None if self._runner is None else self._runner.problem(batch)
 
     async def stop(self, core: Core | None) -> None:
         """Stop the runner. The jobs go on at their providers, and the next leader adopts them."""

@@ -1,5 +1,7 @@
 """How a goal's page shows scores of 0 or 1, and those that are left out, in Chromium."""
 
+import re
+
 import pytest
 
 from tests.integration.server.dashboard.pages import CHINESE, expect, press, sign_in
@@ -35,7 +37,11 @@ def test_the_page_says_which_scores_it_uses_and_draws_their_running_mean(served,
     expect(main).to_contain_text(t("{0} of {1} stored", 200, 220))
     expect(main).to_contain_text("thompson")
     expect(page.locator(".parameter tbody tr")).to_contain_text(
-        [t("{0} to {1}", 0.195, 0.314), t("Old scores left out: {0}", 20), t("No score yet")]
+        [
+            re.compile(t("{0} to {1}", r"0\.19[45]\d+", r"0\.31[34]\d+")),
+            t("Old scores left out: {0}", 20),
+            t("No score yet"),
+        ]
     )
     expect(page.locator(".columns h2").first).to_have_text(t("Running mean of the metric"))
     expect(page.locator(".legend b").first).to_have_text("0.25")

@@ -27,6 +27,9 @@ def test_only_the_filtered_failed_tasks_are_replayed_and_refusals_have_reasons(s
     other_handler = failed_task(http, "order")
     cancelled = submit(http, "second_time", {"name": unique()}, delay_s=3600)
     ok(http.post(f"/tasks/{cancelled}/cancel"))
+    gone = failed_task(http)
+    refusal = {"status": 409, "json": {"detail": "it has ended"}}
+    page.route(f"**/{gone}/replay", lambda route: route.fulfill(**refusal))
     steps = [{"id": "a", "handler": "second_time", "args": {"name": unique()}}]
     run = ok(http.post("/runs", json={"definition": {"name": "flow", "steps": steps}}), 201)["id"]
     finished(http, f"/runs/{run}")
@@ -38,7 +41,7 @@ def test_only_the_filtered_failed_tasks_are_replayed_and_refusals_have_reasons(s
     dialog = page.get_by_role("dialog")
     expect(dialog.locator("dd")).to_have_text(["2", "1", "0"])
     assert questions == [t("Failed tasks that match these filters: {0}. Replay them?", 3)]
-    expect(dialog.locator("td.text")).to_contain_text(f"请重试该运行：{run}" if chinese else f"retry the run: {run}")
+    expect(dialog.locator("td.text")).to_contain_text("它已结束" if chinese else "it has ended")
     assert not chinese or ENGLISH.findall(dialog.inner_text()) == []
     assert states(http, [*listed, other_handler, cancelled]) == ["succeeded", "succeeded", "failed", "cancelled"]
     press(page, t("Close"))

@@ -170,3 +170,17 @@ HAVING count(*) > 0 AND NOT EXISTS (SELECT FROM migration WHERE version = 24);
 INSERT INTO record (collection, key, expires_us, value)
 SELECT 'owners.missing'::bytea, 'model_cache'::bytea, max(expires_us), ''::bytea FROM record WHERE collection = 'model_cache' HAVING count(*) > 0
 ON CONFLICT DO NOTHING;
+
+-- The failed, expired and lost tasks that are steps (`Body.is_step`), which the overview counts apart. As in migration 20,
+-- the query also works without the index.
+DO $$
+BEGIN
+    SET LOCAL lock_timeout = '2s';
+    CREATE INDEX IF NOT EXISTS outcome_step ON outcome (shard) WHERE state IN (7, 9, 10) AND (
+        replace(body::text, E'\\u0000', E'\\u0020')::json ->> 16 IS NOT NULL
+        OR replace(body::text, E'\\u0000', E'\\u0020')::json #>> '{26,8}' <> '0'
+    );
+EXCEPTION
+    WHEN insufficient_privilege THEN RAISE WARNING 'the index of failed steps was not created: %', SQLERRM;
+END
+$$;

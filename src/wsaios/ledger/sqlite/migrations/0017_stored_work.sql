@@ -1,5 +1,5 @@
 -- No table changes. The number keeps release 0.15.0 from misreading stored work, such as undo steps and the new fields of
--- steps and triggers. The statements convert what only releases up to 0.4.0 wrote.
+-- steps and triggers. Most statements convert what only releases up to 0.4.0 wrote.
 
 -- Release 0.2.0 stored the ids of an upload in records, 1,000 under each key BATCH/ROWS_BEFORE. Each row becomes a stored row
 -- with its id as a column (definitions/rendering.py). Task ids count up in their last 12 bits, and then in their time.
@@ -71,3 +71,7 @@ SELECT 'clean_ups', 'upgrade', ids, 1, (SELECT clock_us FROM owner) FROM (
 INSERT INTO record (collection, key, expires_us, value)
 SELECT 'owners.missing', 'model_cache', max(expires_us), x'' FROM record WHERE collection = 'model_cache' HAVING count(*) > 0
 ON CONFLICT DO NOTHING;
+
+-- The failed, expired and lost tasks that are steps (`Body.is_step`), which the overview counts apart.
+CREATE INDEX outcome_step ON outcome (shard)
+WHERE state IN (7, 9, 10) AND (body ->> '$[16]' IS NOT NULL OR body ->> '$[26][8]' > 0);

@@ -590,8 +590,7 @@ class TaskControl:
 
 def may_replay(outcome: Outcome) -> bool:
     """Return whether a finished task can be replayed by its id."""
-    is_step = outcome.body.step is not None or _parent_of(outcome)
-    return outcome.state in _REPLAYABLE and not (is_step or _has_unmet_dependencies(outcome))
+    return outcome.state in _REPLAYABLE and not (outcome.body.is_step or _has_unmet_dependencies(outcome))
 
 
 def may_repeat_lost(outcome: Outcome) -> bool:

@@ -40,6 +40,8 @@ class ProgressReader:
             return BatchProgress(
                 view, spent, outage, waits_for_provider=waits, awaits_others=awaits_others, rate_limit=rate_limit
             )
+        if batch_api_error := self._loop.provider_lane.problem(batch_id):
+            return BatchProgress(view, spent, outage, batch_api_error=batch_api_error)
         shards = core.table.shards
         rows = [task for task in core.table.tasks.values() if shards[task.shard].batch == batch_id]
         # When many rows await a retry, only those that are due soonest are in memory.

@@ -57,7 +57,7 @@ class _Scanner:
     def _is_selected(self, view: TaskView, payload: Payload) -> bool:
         handler = view.shard.handler
         has_name = self._search.name in {"", handler, task_name(handler, payload.data)}
-        return has_name and self._search.is_in_period(view) and keeps_arguments(view)
+        return has_name and self._search.selects(view) and keeps_arguments(view)
 
     async def _has_values(self, view: TaskView, payload: Payload) -> bool:
         handler = view.shard.handler

@@ -1,12 +1,14 @@
 """Describe the models whose calls fail, and the work that waits for their providers."""
 
+from collections.abc import Mapping
+from datetime import datetime
 from typing import Final
 
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.reports.views import moment
 from wsaios.kernel.states import State
-from wsaios.kernel.tasks.task import Task
+from wsaios.kernel.tasks.task import MODEL, Task
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
@@ -14,12 +16,17 @@ _MIN_FAILED_ATTEMPTS: Final = 3
 _MAX_RETRYING_READ: Final = 1000
 
 
-async def failing_models(core: Core, reads: AsyncReads) -> dict[str, str]:
-    """Describe, by handler, each model whose latest calls have all failed, or that has a call waiting for it."""
+async def failing_models(core: Core, reads: AsyncReads, recovered_at: Mapping[str, datetime]) -> dict[str, str]:
+    """Describe, by handler, each model whose latest calls have all failed, or that has a call waiting for it.
+
+    `recovered_at` has, by model, when its server was found back up. The failures before that no longer count.
+    """
     handlers = core.executor.handlers
     descriptions = {}
     for handler, series in core.cycle.provider_failures.models.series.items():
-        if series.attempts >= _MIN_FAILED_ATTEMPTS and handler in handlers:
+        back_at = recovered_at.get(handler.removeprefix(MODEL))
+        is_over = back_at is not None and back_at > moment(series.latest_us)
+        if series.attempts >= _MIN_FAILED_ATTEMPTS and handler in handlers and not is_over:
             when = f"{moment(series.latest_us):%Y-%m-%d %H:%M:%S} UTC"
             descriptions[handler] = f"its last {series.attempts:,} attempts failed, at {when} with {series.latest}"
     if any(spec.outage_timeout_s for spec in handlers.values()):

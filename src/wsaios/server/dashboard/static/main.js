@@ -149,8 +149,9 @@ async function show() {
     await page({ root, id, query: new URLSearchParams(search), signal });
   } catch (error) {
     if (signal.aborted) return;
-    if (root.childElementCount) showError(error);
-    else root.append(empty(t("This page cannot be shown."), errorText(error)));
+    // What someone has deleted must not stay in view.
+    if (root.childElementCount && error.status !== 404) showError(error);
+    else root.replaceChildren(empty(t("This page cannot be shown."), errorText(error)));
   }
 }
 

@@ -11,6 +11,21 @@ export const number = (value, digits = 2) =>
         Math.abs(value) < 1 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: digits },
       );
 
+const SCORE_DIGITS = 6;
+// Any further digits are errors of rounding.
+const MAX_SCORE_DIGITS = 14;
+
+/** Return a function that formats scores as the command does, or with more digits if these need them to differ. */
+export function scoreFormat(scores = []) {
+  const format = (digits) => (value) =>
+    value == null ? NONE : value.toLocaleString(language(), { maximumSignificantDigits: digits });
+  const distinct = (digits) => new Set(scores.map(format(digits))).size;
+  const wanted = distinct(MAX_SCORE_DIGITS);
+  let digits = SCORE_DIGITS;
+  while (distinct(digits) < wanted) digits += 1;
+  return format(digits);
+}
+
 export const percent = (share) => (share == null ? NONE : `${Math.round(share * 100)}%`);
 
 export function duration(seconds) {

@@ -49,14 +49,14 @@ function checkboxFilter(query, name, label) {
   return h("label", {}, h("input", { type: "checkbox", name, onchange, checked: query.get(name) === "true" }), label);
 }
 
-/** Return a field for each [parameter, label, choices]. */
+/** Return a field for each [parameter, label, choices, titles]. Without `titles`, the choices are states. */
 export function filterFields(query, filters) {
   // The caller adds the fields to the page first.
   queueMicrotask(restoreFocus);
   return h(
     "div",
     { class: "filters" },
-    filters.map(([name, label, choices]) => {
+    filters.map(([name, label, choices, titles]) => {
       if (choices === CHECKBOX) return checkboxFilter(query, name, label);
       const onchange = (event) => setFilter(query, name, event.target.value.trim());
       // A link can ask for several states at once.
@@ -65,16 +65,17 @@ export function filterFields(query, filters) {
         h(
           "option",
           { value },
-          value
-            .split(",")
-            .map((state) => t(state))
-            .join(", "),
+          titles?.[value] ??
+            value
+              .split(",")
+              .map((state) => t(state))
+              .join(", "),
         );
       const field = choices
         ? h(
             "select",
             { name, onchange, "aria-label": label },
-            h("option", { value: "" }, t("All states")),
+            h("option", { value: "" }, titles?.[""] ?? t("All states")),
             offered.map(option),
           )
         : h("input", { name, onchange, type: "search", placeholder: label, "aria-label": label });

@@ -63,7 +63,12 @@ export async function readEvents(path, signal, onEvent) {
  * Draw a task, a batch or a run whenever its stream reports a change, and every few seconds for what the stream leaves
  * out, such as the place in a queue. `draw` returns true when the work has finished.
  */
-export function follow(path, signal, draw, everyMs = 5000) {
+export const followUntilFinished = (path, signal, draw) => followChanges(path, signal, draw, { stops: true });
+
+/** Like `followUntilFinished`, but go on drawing finished work, since someone may replay it or its cost may grow. */
+export const follow = (path, signal, draw, everyMs) => followChanges(path, signal, draw, { everyMs });
+
+function followChanges(path, signal, draw, { everyMs = 5000, stops = false }) {
   let stream = null;
   let wake = () => {};
   return repeat(signal, async (recovered) => {
@@ -71,12 +76,13 @@ export function follow(path, signal, draw, everyMs = 5000) {
     const began = performance.now();
     const finished = await draw();
     recovered();
-    if (finished) return true;
+    if (finished && stops) return true;
     const tookMs = performance.now() - began;
     // A broken stream is opened again after the next drawing, which also reports the error.
-    stream ??= readEvents(`${path}/updates`, signal, (name) => name === "update" && wake())
-      .catch(() => {})
-      .finally(() => (stream = null));
+    if (!finished)
+      stream ??= readEvents(`${path}/updates`, signal, (name) => name === "update" && wake())
+        .catch(() => {})
+        .finally(() => (stream = null));
     await Promise.all([
       sleep(Math.max(250, tookMs * 2)),
       Promise.race([changed, sleep(Math.max(everyMs, tookMs * PAUSE_FACTOR))]),

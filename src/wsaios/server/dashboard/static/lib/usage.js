@@ -29,9 +29,25 @@ export function money(amount, currency = currencyOf()) {
   return currency ? `${shown} ${currency}` : amount ? shown : "0";
 }
 
-/** Format the cost of a usage. Amounts that may be in two currencies are shown apart. */
-export function cost(usage) {
-  if (usage.calls <= usage.unpriced) return number(null);
+/** Return what stands before the cost of a usage: ≥ if it leaves out calls, and ≈ if it rests on estimated tokens. */
+export const costMark = (usage) => (usage.unpriced ? "≥ " : "") + (usage.estimated ? "≈ " : "");
+
+/** Explain the marks of a usage's cost, if it has any. */
+export const costNotes = (usage) =>
+  [
+    usage.unpriced > 0 && t("The cost leaves out calls without a price: {0}.", number(usage.unpriced)),
+    usage.estimated > 0 &&
+      t(
+        "The cost is an estimate, and the bill may be higher. Calls without a token count: {0}.",
+        number(usage.estimated),
+      ),
+  ].filter(Boolean);
+
+/** Format the cost of a usage, with its mark. */
+export const cost = (usage) => (usage.calls <= usage.unpriced ? number(null) : costMark(usage) + amounts(usage));
+
+/** Amounts that may be in two currencies are shown apart. */
+function amounts(usage) {
   if (!usage.cost) return money(0);
   const other = usage.cost - usage.cost_usd;
   return [usage.cost_usd && money(usage.cost_usd, "USD"), other > 1e-10 && money(other, ownCurrency() ?? null)]

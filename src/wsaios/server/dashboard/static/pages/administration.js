@@ -5,6 +5,7 @@ import { dialogButton } from "../lib/form_dialog.js";
 import { moment, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pager } from "../lib/lists.js";
+import { poll } from "../lib/live.js";
 import { showError } from "../lib/notice.js";
 import { hasRole } from "../lib/roles.js";
 import { badge, busy, card, empty, heading, note, table } from "../lib/widgets.js";
@@ -147,12 +148,15 @@ function keyTable(keys, caller, onRevoked) {
   );
 }
 
-const tenantTable = (tenants, budgetButton) =>
+const tenantTable = (tenants, storedBytes, budgetButton) =>
   table(tenants, [
     [t("Tenant"), (tenant) => tenant.name, "wrap"],
     [t("Waiting"), (tenant) => quotaMeter(tenant.waiting)],
     [t("Running"), (tenant) => quotaMeter(tenant.running)],
-    [t("Stored"), (tenant) => quotaMeter(tenant.stored_bytes, size)],
+    [
+      t("Stored"),
+      (tenant) => (storedBytes.has(tenant.name) ? quotaMeter(storedBytes.get(tenant.name), size) : t("Measuring…")),
+    ],
     [t("Tokens"), (tenant) => quotaMeter(tenant.tokens)],
     [t("Cost"), (tenant) => costMeter(tenant.usage, tenant.cost.quota)],
     [t("Period"), (tenant) => periodText(tenant.period)],
@@ -167,18 +171,32 @@ export async function administrationPage({ root, query, signal }) {
   const editBudget = (tenant) => () => budgetDialog(signal, tenant).then(drawTenants);
   const budgetButton = ({ name }) =>
     dialogButton(t("Budget"), editBudget(name), { "aria-label": t("Budget of {0}", name) });
-  // Measuring stored bytes scans a tenant's tasks, so this list is not polled.
-  async function drawTenants() {
-    const page = await get("/tenants", { cursor: query.get("cursor"), limit: 20 });
-    update(tenants, tenantTable(page.items, budgetButton), pager(query, page.next));
+  const wanted = { cursor: query.get("cursor"), limit: 20 };
+  // Measuring stored bytes scans a tenant's tasks. So the list doesn't wait for that, and it isn't polled.
+  const storedBytes = new Map();
+  let listed = null;
+  let isMeasuring = false;
+  const showTenants = () =>
+    update(tenants, tenantTable(listed.items, storedBytes, budgetButton), pager(query, listed.next));
+  async function measure() {
+    isMeasuring = true;
+    const measured = await items("/tenants", wanted).finally(() => (isMeasuring = false));
+    for (const tenant of measured) storedBytes.set(tenant.name, tenant.stored_bytes);
+    showTenants();
   }
+  async function drawTenants() {
+    listed = await get("/tenants", { ...wanted, size: "false" });
+    showTenants();
+    if (!isMeasuring && listed.items.some(({ name }) => !storedBytes.has(name))) measure().catch(showError);
+  }
+  const drawAll = () => Promise.all([drawKeys(), drawTenants()]);
   await drawKeys();
   root.append(
     heading(
       t("Administration"),
       null,
       hasRole("global admin") && dialogButton(t("Set a budget"), editBudget()),
-      h("button", { onclick: busy(() => Promise.all([drawKeys(), drawTenants()])) }, t("Refresh")),
+      h("button", { onclick: busy(() => drawAll().then(measure)) }, t("Refresh")),
     ),
     card(
       t("Tenants and quotas"),
@@ -187,8 +205,8 @@ export async function administrationPage({ root, query, signal }) {
         t("Tokens and cost are those of the period. The other quotas are set under [access.quotas] in wsaios.toml."),
       ),
     ),
-    newKeyForm(() => drawKeys().then(() => void drawTenants().catch(showError))),
+    newKeyForm(drawAll),
     card(t("Keys"), keys),
   );
-  await drawTenants();
+  await poll(signal, drawAll);
 }

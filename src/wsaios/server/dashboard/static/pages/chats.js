@@ -38,7 +38,9 @@ export const chatList = (page) =>
 function totals(turns, tenant, isWhole) {
   const usages = turns.map((turn) => turn.usage).filter(Boolean);
   const total = (name) => sum(usages.map((usage) => usage[name]));
-  const usage = Object.fromEntries(["calls", "unpriced", "cost", "cost_usd"].map((name) => [name, total(name)]));
+  const usage = Object.fromEntries(
+    ["calls", "unpriced", "estimated", "cost", "cost_usd"].map((name) => [name, total(name)]),
+  );
   return card(
     null,
     facts(

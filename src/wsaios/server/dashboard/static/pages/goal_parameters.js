@@ -1,6 +1,6 @@
 // What a goal has learned: the observed mean for each value of each parameter, drawn with its interval.
 import { h } from "../lib/dom.js";
-import { number, shortened, text } from "../lib/format.js";
+import { number, scoreFormat, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { card, note, table } from "../lib/widgets.js";
 
@@ -8,7 +8,7 @@ const SHOWN_VALUES = 25;
 
 export const directionText = (goal) => (goal.direction === "up" ? t("Higher is better") : t("Lower is better"));
 
-const spanText = ([low, high]) => t("{0} to {1}", number(low), number(high));
+const spanText = (ends) => t("{0} to {1}", ...ends.map(scoreFormat(ends)));
 
 /** Return the ends of an axis for these means. A very wide interval is cut, so that the means stay apart. */
 function axisOf(means) {
@@ -34,6 +34,7 @@ function intervalPlot({ score, interval, left_out }, [low, high], isBest) {
 
 function parameterTable(goal, title, values, axis) {
   const scores = values.flatMap((mean) => mean.score ?? []);
+  const scoreText = scoreFormat(scores);
   const bestScore = goal.direction === "up" ? Math.max(...scores) : Math.min(...scores);
   const isBest = (mean) => mean.score === bestScore;
   const label = (mean) => (mean.range ? spanText(mean.range) : shortened(text(mean.value), 80));
@@ -43,7 +44,7 @@ function parameterTable(goal, title, values, axis) {
     table(values.slice(0, SHOWN_VALUES), [
       [title, (mean) => h(isBest(mean) ? "strong" : "span", {}, label(mean)), "name"],
       [t("Trials"), (mean) => number(mean.trials), "number"],
-      [t("Observed mean"), (mean) => number(mean.score), "number"],
+      [t("Observed mean"), (mean) => scoreText(mean.score), "number"],
       [t("95% interval"), (mean) => (mean.interval ? spanText(mean.interval) : number(null)), "number"],
       [directionText(goal), (mean) => intervalPlot(mean, axis, isBest(mean)), "plot"],
     ]),

@@ -3,7 +3,7 @@
 import { get, items } from "../lib/api.js";
 import { chart } from "../lib/chart.js";
 import { h, update } from "../lib/dom.js";
-import { duration, moment, number, shortened, text } from "../lib/format.js";
+import { duration, moment, number, scoreFormat, shortened, text } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
@@ -22,6 +22,7 @@ function setting({ workflow, actions, params }) {
 }
 
 const awaitsFeedback = (cycle) => cycle.feedback && cycle.value === null && !cycle.error;
+const goalScore = (goal, name) => scoreFormat([goal.value, goal.target])(goal[name]);
 const restrictionsText = (goal) => serverText(goal.held_by?.join("; "));
 
 export const goalList = (page) =>
@@ -33,8 +34,8 @@ export const goalList = (page) =>
     columns: [
       [t("Goal"), (goal) => link("goals", goal.id, shortened(goal.desc, 80)), "name"],
       [t("State"), (goal) => badge(goal.state)],
-      [t("Value"), (goal) => number(goal.value), "number"],
-      [t("Target"), (goal) => number(goal.target), "number"],
+      [t("Value"), (goal) => goalScore(goal, "value"), "number"],
+      [t("Target"), (goal) => goalScore(goal, "target"), "number"],
       [t("Cycles"), (goal) => number(goal.cycles), "number"],
       [t("Details"), (goal) => serverText(goal.reason, { format: shortened }) || restrictionsText(goal), "text"],
     ],
@@ -42,12 +43,14 @@ export const goalList = (page) =>
   });
 
 const SHOWN_SETTINGS = 25;
+const SHOWN_CYCLES = 25;
 const DRAWN_CYCLES = 200;
 const MAX_PAGE = 1000;
 const NO_SETTINGS = { settings: [], parameters: [], running_mean: [] };
 
 function settingsCard(goal, { settings, changed_at, outweighed, slower, measured_once, cumulative }) {
   if (settings.length === 0) return null;
+  const scoreText = scoreFormat(settings.slice(0, SHOWN_SETTINGS).map((tried) => tried.score));
   return card(
     t("Settings tried"),
     table(settings.slice(0, SHOWN_SETTINGS), [
@@ -55,7 +58,7 @@ function settingsCard(goal, { settings, changed_at, outweighed, slower, measured
       [t("Trials"), (tried) => number(tried.trials), "number"],
       [t("Failed"), (tried) => number(tried.failed), "number"],
       [t("Interrupted"), (tried) => number(tried.interrupted), "number"],
-      [t("Mean score"), (tried) => number(tried.score, 4), "number"],
+      [t("Mean score"), (tried) => scoreText(tried.score), "number"],
       [t("Mean cost"), (tried) => (tried.cost === null ? number(null) : money(tried.cost)), "number"],
     ]),
     settings.length > SHOWN_SETTINGS && note(t("{0} more have lower rewards.", settings.length - SHOWN_SETTINGS)),
@@ -83,7 +86,7 @@ function settingsCard(goal, { settings, changed_at, outweighed, slower, measured
       ),
     measured_once && note(t("The best setting was measured only once, so its score may be luck.")),
     goal.confirmed !== undefined &&
-      note(t("Further trials have confirmed the best setting, with a mean score of {0}.", number(goal.confirmed, 4))),
+      note(t("Further trials have confirmed the best setting, with a mean score of {0}.", scoreText(goal.confirmed))),
     goal.best_excluded && note([t("A rule now excludes the best setting:"), " ", serverText(goal.best_excluded)]),
   );
 }
@@ -140,8 +143,11 @@ export function goalPage({ root, id, signal }) {
     const otherwise = goal.awaiting_feedback ? t("Awaiting feedback") : t("Nothing has been measured yet.");
     const measured = cycles.filter((cycle) => !awaitsFeedback(cycle));
     const pointsOf = (name) => measured.map((cycle) => [cycle.number, cycle[name]]).reverse();
-    const curve = (label, state, points) =>
-      chart(label, [{ label: t("Latest"), state, points }], { formatX: (cycle) => t("Cycle {0}", cycle), otherwise });
+    const axes = { formatX: (cycle) => t("Cycle {0}", cycle), formatY: scoreFormat(), otherwise };
+    const curve = (label, state, points) => chart(label, [{ label: t("Latest"), state, points }], axes);
+    const shown = cycles.slice(0, SHOWN_CYCLES);
+    const valueText = scoreFormat(shown.map((cycle) => cycle.value));
+    const rewardText = scoreFormat(shown.map((cycle) => cycle.reward));
     const metricCurve =
       tried.running_mean.length > 0
         ? curve(t("Running mean of the metric"), "running", tried.running_mean)
@@ -159,11 +165,15 @@ export function goalPage({ root, id, signal }) {
       cycles.length > 0 &&
         card(
           t("Cycles"),
-          table(cycles.slice(0, 25), [
+          table(shown, [
             ["#", (cycle) => cycle.number, "number"],
             [t("Setting"), setting],
-            [t("Value"), (cycle) => (awaitsFeedback(cycle) ? t("Awaiting feedback") : number(cycle.value)), "number"],
-            [t("Reward"), (cycle) => number(awaitsFeedback(cycle) ? null : cycle.reward), "number"],
+            [
+              t("Value"),
+              (cycle) => (awaitsFeedback(cycle) ? t("Awaiting feedback") : valueText(cycle.value)),
+              "number",
+            ],
+            [t("Reward"), (cycle) => rewardText(awaitsFeedback(cycle) ? null : cycle.reward), "number"],
             [
               t("Details"),
               (cycle) => serverText(cycle.error || cycle.score_error || cycle.why, { format: shortened }),

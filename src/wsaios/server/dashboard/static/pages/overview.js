@@ -13,6 +13,8 @@ import { attentionList, unavailableList } from "./attention.js";
 import { batchColumns, newBatchButton, noBatches } from "./batches.js";
 import { tasksInState } from "./tasks.js";
 
+const FAILED_TASKS = tasksInState("failed,lost,expired");
+
 function charts(samples, succeeded) {
   const axis = { span: span(samples), otherwise: t("Measuring…") };
   return h(
@@ -60,9 +62,7 @@ async function spending() {
   ];
   const tile = async ([label, since]) => {
     const [usage] = await items("/usage", { since });
-    if (!usage.calls) return [label, money(0), "#/usage"];
-    const isPartial = usage.unpriced > 0 && usage.unpriced < usage.calls;
-    return [label, isPartial ? `≥ ${cost(usage)}` : cost(usage), "#/usage"];
+    return [label, usage.calls ? cost(usage) : money(0), "#/usage"];
   };
   return Promise.all(periods.map(tile));
 }
@@ -78,6 +78,7 @@ export function overviewPage({ root, signal }) {
       spending(),
     ]);
     const { running = 0, ...waiting } = overview.live;
+    const { failed_steps: failedSteps } = overview;
     update(
       root,
       heading(t("Overview"), null, newBatchButton()),
@@ -87,12 +88,14 @@ export function overviewPage({ root, signal }) {
         [t("Running"), number(running), tasksInState("running")],
         [t("Waiting"), number(sum(Object.values(waiting))), tasksInState("pending,ready,retrying,paused")],
         [t("Succeeded"), number(overview.ended.succeeded ?? 0), tasksInState("succeeded")],
-        [t("Failed"), number(unsuccessful(overview.ended)), tasksInState("failed,lost,expired")],
+        [t("Failed"), number(unsuccessful(overview.ended) - failedSteps), `${FAILED_TASKS}&is_step=false`],
+        ...(failedSteps ? [[t("Failed steps"), number(failedSteps), `${FAILED_TASKS}&is_step=true`]] : []),
         [t("Unfinished runs"), number(sum(Object.values(overview.runs))), "#/runs"],
       ),
       tiles(...spent),
       charts(samples, overview.ended.succeeded),
       card(t("Latest batches"), table(batches, batchColumns(), noBatches())),
+      note(t("Apart from “Failed”, the counts and the charts include the steps of functions and workflow runs.")),
       note(t("The charts show up to an hour, since the server started. Latency is from submission to result.")),
     );
   });

@@ -5,8 +5,8 @@ import { moment, number, pairs, percent } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
 import { hasRole } from "../lib/roles.js";
-import { cost, details } from "../lib/usage.js";
-import { action, badge, card, empty, heading, table, tiles } from "../lib/widgets.js";
+import { cost, costNotes, details } from "../lib/usage.js";
+import { action, badge, card, empty, heading, note, table, tiles } from "../lib/widgets.js";
 
 const USAGE_DAYS = 30;
 
@@ -61,8 +61,16 @@ export const workerList = (page) =>
 
 export const noModels = () => empty(t("No models yet"), t("Declare one under [models.NAME] in wsaios.toml."));
 
-const endpointStates = ({ endpoints, endpoint_calls: calls }) =>
-  endpoints.map((state, index) => h("div", {}, badge(state), calls && ` ${t("{0} in flight", calls[index])}`));
+const endpointStates = ({ endpoints, endpoint_calls: calls, endpoints_as_of: asOf }) =>
+  endpoints.map((state, index) =>
+    h(
+      "div",
+      {},
+      badge(state),
+      calls && ` ${t("{0} in flight", calls[index])}`,
+      asOf[index] && h("div", { class: "note" }, t("As of its last call, {0}", moment(asOf[index]))),
+    ),
+  );
 
 export const modelList = (page) =>
   listPage(
@@ -116,6 +124,7 @@ export const usagePage = ({ root, signal }) =>
       root,
       heading(t("Usage in the last {0} days", USAGE_DAYS)),
       tiles(...measures.map(([name, label]) => [label, text(total, name)])),
+      h("div", {}, costNotes(total).map(note)),
       total.calls
         ? groups.map(([name, label], index) =>
             card(null, table(grouped[index], [[label, (row) => row[name], "text"], ...columns])),

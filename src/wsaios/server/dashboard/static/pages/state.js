@@ -5,7 +5,7 @@ import { number, pairs, shortened } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pagedList, pager } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
-import { serverText } from "../lib/messages.js";
+import { errorText, serverText } from "../lib/messages.js";
 import { valueView } from "../lib/values.js";
 import { card, empty, facts, heading, itemHeading, link, table } from "../lib/widgets.js";
 
@@ -44,8 +44,17 @@ const keyList = (page) =>
     otherwise: empty(t("The state is empty"), t("Set a key with “wsaios state set”.")),
   });
 
+/** Poll something that may be deleted and created again. While it's missing, the page says so. */
+const pollWhileMissing = ({ root, signal }, draw) =>
+  poll(signal, () =>
+    draw().catch((error) => {
+      if (error.status !== 404) throw error;
+      update(root, empty(t("This page cannot be shown."), errorText(error)));
+    }),
+  );
+
 const keyPage = ({ root, signal }, key) =>
-  poll(signal, async () => {
+  pollWhileMissing({ root, signal }, async () => {
     const { value, version } = await get(`/state/${encodeURIComponent(key)}`);
     update(
       root,
@@ -79,7 +88,7 @@ function entityPage({ root, query, signal }, id) {
     [t("To"), ({ dst }) => linkEnd(dst), "name"],
     [t("Attributes"), ({ props }) => shortened(pairs(props)), "text"],
   ];
-  return poll(signal, async () => {
+  return pollWhileMissing({ root, signal }, async () => {
     const [entity, links] = await Promise.all([
       get(`/relations/entities/${encodeURIComponent(id)}`),
       get("/relations/links", { entity: id, cursor: query.get("cursor"), limit: SHOWN_LINKS }),

@@ -17,13 +17,13 @@ const MAX_TASKS = 10_000;
 export const lostNote = (count) =>
   t("Lost tasks are skipped, because they may have run already: {0}. Replay each from its own page.", number(count));
 
-/** Return the ids of the matching failed tasks, oldest first, whether there may be more, and how many are lost. */
+/** Return the ids of the matching failed tasks but steps, oldest first, whether there may be more, and how many are lost. */
 async function matchingTasks(filters) {
   const ids = [];
   let lost = 0;
   let cursor = null;
   do {
-    const page = await get("/tasks", { ...filters, order: "oldest", cursor, limit: PAGE_SIZE });
+    const page = await get("/tasks", { ...filters, is_step: "false", order: "oldest", cursor, limit: PAGE_SIZE });
     const failed = page.items.filter((task) => task.state === "failed" && !task.has_lost_child);
     ids.push(...failed.map((task) => task.id));
     lost += page.items.length - failed.length;

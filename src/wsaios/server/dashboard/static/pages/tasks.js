@@ -1,7 +1,7 @@
 // The list of tasks, and one task.
 
 import { get, items } from "../lib/api.js";
-import { h, update } from "../lib/dom.js";
+import { h, refresh, update } from "../lib/dom.js";
 import { duration, moment, number, percent, secondsBetween, shortened } from "../lib/format.js";
 import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
@@ -59,10 +59,11 @@ function briefDetails({ failure, note, reason, cleans_up }) {
   return failureText(failure, { format }) || format(note ?? "") || serverText(reason, { format });
 }
 
-function stateCell({ state, cleans_up, unfinished_clean_up }) {
+function stateCell({ state, is_step, cleans_up, unfinished_clean_up }) {
   const tag = (words, tone) => h("span", { class: "badge", "data-state": tone }, words);
   return [
     badge(state),
+    is_step && tag(t("Step"), "pending"),
     cleans_up && tag(t("Undo"), "cancelled"),
     unfinished_clean_up && tag(t("The clean-up didn't finish"), "failed"),
   ];
@@ -83,11 +84,13 @@ export function taskList(page) {
   const isSearch = SEARCHES.some((name) => page.query.get(name));
   const model_calls = String(isSearch || page.query.get("model_calls") === "true");
   const selected = filterValues(page.query, filters);
-  const isFiltered = Object.values(selected).some(Boolean);
+  const offersReplay = Object.values(selected).some(Boolean) && page.query.get("is_step") !== "true";
   if (!isSearch) filters.push(["model_calls", t("Show model calls"), CHECKBOX]);
+  const stepChoices = { "": t("Tasks and steps"), false: t("Without steps"), true: t("Only steps") };
+  filters.push(["is_step", t("Steps"), Object.keys(stepChoices).slice(1), stepChoices]);
   const hint = model_calls === "false" && t("Model calls are hidden unless you choose “Show model calls”.");
   return pagedList(page, {
-    head: heading(t("Tasks"), null, isFiltered && replayButton({ ...selected, model_calls }, hint, page.signal)),
+    head: heading(t("Tasks"), null, offersReplay && replayButton({ ...selected, model_calls }, hint, page.signal)),
     read: (parameters) => get("/tasks", { ...parameters, model_calls }),
     search: "argument",
     filters,
@@ -166,11 +169,18 @@ export function taskPage({ root, id, signal }) {
   const live = liveText(path, signal);
   const transcript = transcriptCard(id, signal);
   let wasUnfinished = false;
+  let endedAt = null;
   let asked = null;
   let batch = null;
 
   async function draw() {
     const task = await get(path);
+    // Someone has replayed it, so its live text and its transcript begin anew.
+    if (endedAt && task.ended_at !== endedAt && !signal.aborted) {
+      refresh();
+      return true;
+    }
+    endedAt = task.ended_at;
     // The batch only chooses a label, so the task is shown even if it cannot be read.
     if (task.batch) batch ??= await get(`/batches/${task.batch}`).catch(() => null);
     // Arguments can be large, and change only when the task moves on to another handler.

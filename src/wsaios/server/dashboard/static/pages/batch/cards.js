@@ -65,6 +65,10 @@ export function statusCard(batch, hold, { capControl = raiseCapsForm } = {}) {
       : t("The provider is down. The rows are held for up to {0}, and go on when it answers.", timeout);
     return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, serverText(hold.outage)));
   }
+  if (hold.batch_api_error) {
+    const words = t("A request to the provider's batch API has failed. The scheduler keeps trying.");
+    return attention(t("Why it waits"), h("p", {}, words), h("pre", {}, serverText(hold.batch_api_error)));
+  }
   if (hold.retry) {
     const title = hasParts(batch) ? t("Some parts will be retried") : t("Some rows will be retried");
     return attention(title, h("pre", {}, serverText(hold.retry)));

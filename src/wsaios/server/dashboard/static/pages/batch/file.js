@@ -138,6 +138,19 @@ function optionValue({ elements }, name) {
   return [...others, `blank:${column}`].join(",");
 }
 
+/** Throw if a chosen file has changed on disk, since the browser then refuses to send it. */
+export async function checkFiles({ elements: { file, attachments } }) {
+  for (const input of [file, attachments]) {
+    try {
+      await Promise.all([...input.files].map((chosen) => chosen.slice(0, 1).arrayBuffer()));
+    } catch {
+      // Otherwise, choosing the same file again would cause no event.
+      input.value = "";
+      throw new Error(t("A file has changed since you chose it. Choose the file again."));
+    }
+  }
+}
+
 /** Return a request's body with the chosen file, and with the options by which it is read. */
 export function fileBody(form) {
   const body = new FormData();
@@ -220,7 +233,9 @@ export function filePreview(form, onDigest) {
     file.setCustomValidity(hasDocument(form) ? t("This form takes tables. Run documents with the command.") : "");
     if (!file.files.length || hasDocument(form)) return show({});
     const asked = ++version;
-    const found = await post("/batches/preview/upload", fileBody(form)).catch((error) => ({ error }));
+    const found = await checkFiles(form)
+      .then(() => post("/batches/preview/upload", fileBody(form)))
+      .catch((error) => ({ error }));
     if (asked === version) show(found, found.error);
   }
   return { load, show };

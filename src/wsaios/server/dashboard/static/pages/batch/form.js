@@ -6,7 +6,7 @@ import { folded } from "../../lib/widgets.js";
 import { zip } from "../../lib/zip.js";
 import { costField, tokenField } from "./caps.js";
 import { expectedColumns } from "./expected.js";
-import { fileBody, fileOptions } from "./file.js";
+import { checkFiles, fileBody, fileOptions } from "./file.js";
 import { SAMPLE_ROWS } from "./trial.js";
 import { wayFields } from "./ways.js";
 
@@ -186,6 +186,7 @@ function archiveOf([...files]) {
 
 /** Return the upload for what the form asks, with these further options. */
 export async function uploadOf(form, options) {
+  await checkFiles(form);
   const [data, body] = [new FormData(form), fileBody(form)];
   for (const name of ["handler", "prompt", "system", "id", "attach"])
     if (data.get(name).trim()) body.set(name, data.get(name));
@@ -206,7 +207,8 @@ export async function uploadOf(form, options) {
 }
 
 /** Return the upload that runs all rows of the form's file as `trial` ran its sample, with these further options. */
-export function fullRunOf(form, trial, options) {
+export async function fullRunOf(form, trial, options) {
+  await checkFiles(form);
   const body = new FormData();
   for (const file of form.elements.file.files) body.append("file", file);
   for (const [name, values] of Object.entries(trial.form))

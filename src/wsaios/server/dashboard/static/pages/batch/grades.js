@@ -43,7 +43,7 @@ export async function readWrongRows({ id, accuracy }) {
 }
 
 const part = (title, content) => content && h("div", {}, h("h3", {}, title), content);
-const correctText = ({ correct, rows }) => `${number(correct)} / ${number(rows)}`;
+export const correctText = ({ correct, rows }) => `${number(correct)} / ${number(rows)}`;
 const itemShare = (figures, name) => (figures?.[name] == null ? null : share(figures[name]));
 
 const score = (value) => value?.toFixed(3);

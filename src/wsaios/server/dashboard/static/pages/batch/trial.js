@@ -3,15 +3,16 @@ import { get, items, post } from "../../lib/api.js";
 import { h, update } from "../../lib/dom.js";
 import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
-import { follow } from "../../lib/live.js";
+import { followUntilFinished } from "../../lib/live.js";
 import { showError } from "../../lib/notice.js";
 import { unsuccessful } from "../../lib/samples.js";
 import { cost } from "../../lib/usage.js";
-import { busy, card, empty, facts, link, note, table } from "../../lib/widgets.js";
+import { badge, busy, card, empty, facts, link, note, table } from "../../lib/widgets.js";
 import { raiseCapsButton } from "./caps.js";
 import { statusCard } from "./cards.js";
 import { fileOptionsColumns } from "./file.js";
-import { accuracyText, gradeCards, intervalText, projectionText, readWrongRows } from "./grades.js";
+import { accuracyText, correctText, gradeCards, intervalText, projectionText, readWrongRows } from "./grades.js";
+import { doneText } from "./parts.js";
 import { rowReader, rowTable } from "./rows.js";
 
 export const SAMPLE_ROWS = 10;
@@ -25,7 +26,7 @@ export const sampleSize = (form) => Number(form.elements.sample.value) || SAMPLE
 async function followTrial(panel, id, signal, onResumed) {
   const capControl = (batch, currency) => raiseCapsButton(batch, currency, signal, onResumed);
   const [path, readRows] = [`/batches/${id}`, rowReader(id)];
-  await follow(path, signal, async () => {
+  await followUntilFinished(path, signal, async () => {
     const batch = await get(path);
     const hasStopped = batch.finished || batch.paused;
     const [[usage], rows, hold, summary] = await Promise.all([
@@ -52,6 +53,7 @@ async function followTrial(panel, id, signal, onResumed) {
           [t("Prompt template"), shortened(batch.definition.prompt ?? batch.prompt_start ?? "", 400)],
           [t("Succeeded"), `${number(batch.ended.succeeded ?? 0)} / ${number(batch.rows)}`],
           [t("Failed"), unsuccessful(batch.ended) || null],
+          [t("Cancelled"), batch.ended.cancelled],
           [t("Reused"), batch.reused || null],
           [t("Cost of the trial"), cost(usage)],
           [t("Batch"), link("batches", id)],
@@ -82,6 +84,7 @@ function comparison(form, trials, shown, { show, runAll }) {
     h("button", { type: "button", onclick: busy(() => work(trial)), ...attributes }, label);
   const accuracy = ({ summary }) => [
     h("strong", {}, accuracyText(summary.accuracy) ?? "–"),
+    summary.accuracy && summary.accuracy.rows < summary.rows && h("small", {}, correctText(summary.accuracy)),
     summary.accuracy && h("small", {}, intervalText(summary.accuracy)),
   ];
   const prompt = (trial) => [
@@ -92,7 +95,9 @@ function comparison(form, trials, shown, { show, runAll }) {
   ];
   // Failed rows count as wrong, so they explain a low accuracy.
   const rows = ({ summary }) => [
-    h("span", {}, number(summary.rows)),
+    h("span", {}, summary.finished && !summary.ended.cancelled ? number(summary.rows) : doneText(summary)),
+    summary.ended.cancelled > 0 && h("small", {}, badge("cancelled")),
+    !summary.finished && h("small", {}, t("Unfinished")),
     unsuccessful(summary.ended) > 0 &&
       h("small", { class: "error" }, t("Failed ({0})", number(unsuccessful(summary.ended)))),
   ];
