@@ -39,7 +39,7 @@ class CleanUpReport(StrEnum):
     REPLAYING = f"{_MARK}between steps"
     """It had not got back to where its previous call had stopped."""
     UNAWARE = f"{_MARK}returned unaware"
-    """It is a regular function, and has ended or gone past its next step without knowing of the stop."""
+    """It has gone on after catching the stop or, as a regular function, without knowing of it."""
     UNKNOWN = f"{_MARK}unreported"
 
 

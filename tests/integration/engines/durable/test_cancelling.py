@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, in_group
+from tests.integration.engines.durable.helpers import has_step, in_group, record_of
 from wsaios import Context, errors
 
 
@@ -98,10 +98,10 @@ async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(sc
                 await context.sleep("rest", 1)
         await context.step("ship", ran.append, "shipped")
 
-    task = await scheduler.submit("stubborn", order_key="seat")
+    task = await scheduler.submit("stubborn")
     await has_step(task, "go", "waiting")
     await task.cancel()
-    await assert_nothing_follows(scheduler, task)
+    assert (await record_of(task)).kind == "not_run"
     assert ran == []
     assert "cannot use context.sleep" in (await task.steps())[-1].error
 

@@ -158,3 +158,21 @@ async def test_a_function_that_returns_does_not_wait_for_a_task_that_its_clean_u
     task = await Trip().cancel(scheduler, leaves_a_task, order_key="seat")
     await assert_nothing_follows(scheduler, task)
     assert background[0].cancel()
+
+
+async def test_a_branch_may_await_other_things_before_it_cleans_up(scheduler):
+    async def book_flight(trip, context):
+        try:
+            await context.step("hold flight", trip.hold, "flight")
+            await context.step("confirm flight", trip.confirm, "flight")
+        finally:
+            await asyncio.sleep(0.05)
+            await context.step("free flight", trip.free, "flight")
+
+    async def body(trip, context):
+        await asyncio.gather(context.step("confirm hotel", trip.confirm, "hotel"), book_flight(trip, context))
+
+    trip = Trip()
+    task = await trip.cancel(scheduler, body, order_key="seat")
+    await assert_nothing_follows(scheduler, task)
+    assert not trip.held

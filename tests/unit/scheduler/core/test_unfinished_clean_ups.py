@@ -253,3 +253,23 @@ def test_every_task_is_recorded_but_only_a_few_are_logged_in_an_hour():
     cancel_before_a_retry(rig)
     named = [unfinished.NOT_CLEANED_UP] * unfinished.MAX_WARNINGS
     assert [message for message, _ in rig.warnings] == [*named, unfinished.NOT_ALL_LOGGED, unfinished.NOT_CLEANED_UP]
+
+
+def test_a_suspended_call_that_cannot_tell_whether_it_has_a_clean_up_is_only_recorded_if_cancelled():
+    rig, task, fence = after_a_step()
+    suspend(rig, task, fence)
+    end_call(rig, task, fence, Report.UNKNOWN)
+    assert rig.ledger.tables.live[task].state == State.PENDING
+    act(rig, task, "cancel")
+    assert [record.kind for record in records(rig)] == ["not_run"]
+
+
+def test_the_clean_up_option_is_written_only_when_it_changes():
+    rig = Rig()
+
+    def written(*, clean_up):
+        effects = rig.step(HandlerRegistered(HandlerSpec("echo", "default", clean_up=clean_up)))
+        return [value for component, _, value in effects.commit.facts if component == "nothing_to_undo"]
+
+    options = [True, False, False, True, True]
+    assert [written(clean_up=option) for option in options] == [[], [True], [], [None], []]

@@ -1,6 +1,7 @@
 """The state of one call of a durable function, which its journal and the journal's collaborators share."""
 
 import asyncio
+import threading
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, NoReturn
@@ -59,6 +60,10 @@ class CallStatus:
     def root(self) -> asyncio.Task[Any] | None:
         """The asyncio task that runs the function, or None if it is a regular function."""
         return getattr(self.call, "root", None)
+
+    def is_on_own_thread(self) -> bool:
+        """Return whether the calling code runs in the thread that has called a regular function."""
+        return getattr(self.call, "thread", None) == threading.get_ident()
 
     def connect(self) -> Connection:
         """Return a new connection for the same attempt."""

@@ -4,9 +4,10 @@ import asyncio
 import sys
 from collections.abc import Iterator
 from typing import Any
+from weakref import WeakSet
 
 from wsaios.engines.invoke.durable.call_status import CallStatus
-from wsaios.engines.invoke.durable.chains import moment
+from wsaios.engines.invoke.durable.chains import current_chain, moment
 from wsaios.engines.invoke.durable.errors import causes, origins
 from wsaios.engines.invoke.durable.names import ENCLOSING
 from wsaios.engines.invoke.durable.order import let_others_react
@@ -26,11 +27,14 @@ class Stopping:
 
     def __init__(self, status: CallStatus) -> None:
         self._status = status
-        self._last_step_at = 0
+        self._ran_normally_at = 0
         self._was_interrupted = False
         self._has_read_cancelled = False
         self._has_skipped_clean_up = False
         self._may_have_cut_finally = False
+        self._has_gone_on = False
+        """The function has caught the stop, and what it did afterwards may have been a clean-up that couldn't run."""
+        self._tasks_with_steps: WeakSet[asyncio.Task[Any]] = WeakSet()
         self._next_step: set[str] = set()
         """The names of a regular function's next step and of the steps inside it."""
         self._clean_up_steps: set[str] = set()
@@ -43,8 +47,12 @@ class Stopping:
 
     def read_cancelled(self) -> bool:
         """Return `Context.cancelled`."""
+        chain = 0 if _current_task() is None else current_chain()[-1]
         if self._status.is_suspended:
-            self._has_skipped_clean_up |= _is_handling_cancellation()
+            self._has_skipped_clean_up |= self._is_handling_suspension(chain)
+            self._has_gone_on |= self._has_caught_stop()
+        elif self._status.runs_normally:
+            self._ran_normally_at = moment()
         is_cancelled = self._status.cancelled
         self._has_read_cancelled |= is_cancelled
         return is_cancelled
@@ -58,10 +66,12 @@ class Stopping:
         if status.restarting or (status.finishing and ENCLOSING.get() is None):
             raise asyncio.CancelledError
         if status.is_suspended:
-            self._has_skipped_clean_up |= _is_handling_cancellation() or (self._was_interrupted and self._is_new(chain))
+            self._has_skipped_clean_up |= self._is_handling_suspension(chain)
+            self._has_gone_on |= self._has_caught_stop()
             raise asyncio.CancelledError
         if status.runs_normally:
-            self._last_step_at = moment()
+            self._ran_normally_at = moment()
+            self._note_task()
             return
         enclosing = ENCLOSING.get()
         outer = "" if enclosing is None else enclosing.name
@@ -69,9 +79,11 @@ class Stopping:
             self._begin_clean_up_step(name)
             return
         if status.root is not None or kind != "step" or is_replaying:
+            self._has_gone_on |= self._has_caught_stop()
             raise asyncio.CancelledError
         if self._next_step and outer not in self._next_step:
             self._may_have_cut_finally |= not self._is_aware()
+            self._has_gone_on |= self._has_caught_stop()
             raise asyncio.CancelledError
         self._next_step.add(name)
 
@@ -103,6 +115,10 @@ class Stopping:
         A cancelled `gather` returns as soon as one of its tasks has ended, and drops the exceptions of the others.
         A function that has returned may leave tasks running on purpose, so only its cancelled branches count.
         """
+        # A cancelled branch may await other things before it begins the first step of its clean-up.
+        cancelled = {task for task in self._tasks_with_steps if task.cancelling() and not task.done()}
+        self._branches |= cancelled
+        self._cleaning_tasks |= cancelled
         tasks = self._branches if has_returned else self._cleaning_tasks
         awaited = {task for task in tasks if not task.done()}
         if self._status.cancelled or self._status.active:
@@ -122,7 +138,10 @@ class Stopping:
         has_lost_connection = self._status.cleaning_up and self._status.connection.over
         if has_lost_connection or error in self._cut_by:
             return CleanUpReport.CUT_SHORT
-        if self._may_have_cut_finally or not self._is_aware():
+        if self._has_gone_on and self._status.is_suspended:
+            # Its next step may just as well be an ordinary one, so the task must not fail.
+            return CleanUpReport.UNKNOWN
+        if self._has_gone_on or self._may_have_cut_finally or not self._is_aware():
             return CleanUpReport.UNAWARE
         return CleanUpReport.REPLAYING if is_replaying else CleanUpReport.FINISHED
 
@@ -133,12 +152,32 @@ class Stopping:
     def _is_aware(self) -> bool:
         return self._status.root is not None or self._was_interrupted or self._has_read_cancelled
 
+    def _note_task(self) -> None:
+        root = self._status.root
+        task = asyncio.current_task()
+        if root is None or task is None or task is root:
+            return
+        if ENCLOSING.get() is None and task.get_loop() is root.get_loop():
+            self._tasks_with_steps.add(task)
+
+    def _is_handling_suspension(self, chain: int) -> bool:
+        return _is_handling_cancellation() or (self._was_interrupted and self._is_new(chain))
+
+    def _has_caught_stop(self) -> bool:
+        """Return whether the calling code knows of the stop. A function's other threads and tasks may not."""
+        if not (self._was_interrupted or self._has_read_cancelled):
+            return False
+        if self._status.root is None:
+            return self._status.is_on_own_thread()
+        task = _current_task()
+        return task is not None and task.cancelling() > 0
+
     def _is_new(self, chain: int) -> bool:
-        """Return whether a coroutine's asyncio task is newer than its last ordinary step.
+        """Return whether a coroutine's asyncio task is newer than all that it did before the stop.
 
         The tasks of `gather` and `shield` do not see the exception that their creator is handling.
         """
-        return self._status.root is not None and chain > self._last_step_at
+        return self._status.root is not None and chain > self._ran_normally_at
 
     def _is_clean_up(self, kind: StepKind, chain: int) -> bool:
         if _is_handling_cancellation() or self._is_new(chain):
@@ -168,6 +207,13 @@ class Stopping:
         original = error.__cause__ if error.__suppress_context__ else error
         earlier_errors = _handled(None if original is None else original.__context__)
         return self._status.cancelled and any(isinstance(earlier, asyncio.CancelledError) for earlier in earlier_errors)
+
+
+def _current_task() -> asyncio.Task[Any] | None:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
 
 
 def _is_handling_cancellation() -> bool:
