@@ -25,9 +25,9 @@ def started(rig):
     return attempt.task, attempt.fence
 
 
-def suspend(rig, task, fence, kind="wait_for", *, reports_clean_up=True):
+def suspend(rig, task, fence, kind="wait_for", *, reports_clean_up=True, seconds=60):
     child = NewTask("absent", b"{}") if kind == "call" else None
-    rig.step(WatchStep("wait", task, fence, StepWait("paid", kind, "paid", 60), child))
+    rig.step(WatchStep("wait", task, fence, StepWait("paid", kind, "paid", seconds), child))
     rig.step(Suspend(None, task, fence, ["paid"], (), reports_clean_up, "" if child else "paid"))
 
 

@@ -246,3 +246,23 @@ def test_an_upgrade_fails_an_old_clean_up_task_and_lists_its_cancelled_task(stat
     assert rig.ledger.tables.outcomes[task].failure.message == NO_CLEAN_UP_TASKS
     assert [(record.task, record.clean_up_task) for record in records(rig)] == [(encode(7), encode(task))]
     assert [fields for message, fields in rig.warnings if "upgrade" in message] == [{"tasks": 1}]
+
+
+def test_undos_that_were_loaded_for_an_earlier_cancellation_wait_for_the_call_of_the_replay():
+    rig, task, fence = after_a_step()
+    open_undo(rig, task, fence, "free")
+    act(rig, task, "cancel")
+    replaying = rig.launch(Act(None, "replay", Scope("task", task)))
+    loading = rig.launch(Reported(None, [Ended(task, fence, Verdict.CANCELLED)]))
+    rig.land(replaying)
+    rig.land(loading)
+    loaded = rig.told.pop()
+    rig.land(rig.launch())
+    [attempt] = rig.works.pop().attempts
+    rig.land(rig.launch(Act(None, "cancel", Scope("task", task))))
+    rig.told.insert(0, loaded)
+    for _ in range(3):
+        rig.land(rig.launch())
+    assert not rig.works
+    end_call(rig, task, attempt.fence)
+    assert run_undos(rig) == ["free"]

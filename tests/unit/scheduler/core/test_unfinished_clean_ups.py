@@ -7,7 +7,7 @@ from tests.unit.scheduler.rig import Rig
 from wsaios.kernel.functions.clean_ups import LISTED_US, RECENTLY_UNFINISHED
 from wsaios.kernel.functions.clean_ups import CleanUpReport as Report
 from wsaios.kernel.ports.durable_events import DeliverSignal, ReadSteps
-from wsaios.kernel.ports.engine import AttemptRef, Verdict, WorkerLost
+from wsaios.kernel.ports.engine import AttemptRef, Ended, Verdict, WorkerLost
 from wsaios.kernel.ports.events import Act, HandlerRegistered, Reported, RequeueRunning, Scope
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.stage import Stage
@@ -29,6 +29,10 @@ def expected(report):
 def wait(rig, microseconds=HOUR_US):
     rig.now_us += microseconds
     rig.step()
+
+
+def has_unconfirmed_calls(rig):
+    return ("clean_ups", "unconfirmed") in [key for key, (text, _) in rig.ledger.tables.facts.items() if text]
 
 
 def lose(rig, task, fence):
@@ -185,8 +189,9 @@ def test_a_suspension_leaves_no_fact_behind_once_its_call_has_reported(report, i
         rig.step(RequeueRunning(frozenset()))
     else:
         wait(rig, 1_000_000)
-    assert ("clean_ups", "unconfirmed") not in [key for key, (text, _) in rig.ledger.tables.facts.items() if text]
+    assert not has_unconfirmed_calls(rig)
     assert rig.core.functions.next_us() is None
+    assert not rig.core.table.active.functions
 
 
 def test_a_late_report_of_a_clean_up_takes_back_the_check_for_the_next_call():
@@ -273,3 +278,19 @@ def test_the_clean_up_option_is_written_only_when_it_changes():
 
     options = [True, False, False, True, True]
     assert [written(clean_up=option) for option in options] == [[], [True], [], [None], []]
+
+
+def test_a_report_whose_task_is_cancelled_while_it_is_being_loaded_leaves_no_fact_behind():
+    rig, task, fence = after_a_step()
+    suspend(rig, task, fence, seconds=None)
+    assert task not in rig.core.table.tasks
+    cancelling = rig.launch(Act(None, "cancel", Scope("task", task)))
+    report = Ended(task, fence, Verdict.CANCELLED, failed_steps=(Report.SKIPPED,))
+    loading = rig.launch(Reported(None, [report]))
+    rig.land(cancelling)
+    rig.land(loading)
+    for _ in range(5):
+        rig.land(rig.launch())
+    wait(rig, 1_000_000)
+    assert [record.kind for record in records(rig)] == ["not_run"]
+    assert not has_unconfirmed_calls(rig)
