@@ -5,8 +5,9 @@ import asyncio
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.engines.durable.helpers import has_step, in_group, record_of
+from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, in_group, record_of
 from wsaios import Context, errors
+from wsaios.engines.local.coroutine_lane import CoroutineLane
 
 
 @pytest.mark.parametrize("where", ["row", "at_most_once", "child"])
@@ -184,3 +185,43 @@ async def test_why_says_that_nobody_offers_the_handler_of_a_child(scheduler):
     task = await scheduler.submit("parent")
     await has_step(task, "child", "waiting")
     assert "no handler 'misspelt' is registered" in (await task.why()).detail
+
+
+async def test_tasks_that_were_created_just_before_a_cancellation_are_no_clean_up(scheduler, monkeypatch):
+    ran = []
+    cancel = CoroutineLane.cancel
+    held_back = asyncio.Queue()
+    monkeypatch.setattr(CoroutineLane, "cancel", lambda lane, call: held_back.put_nowait((lane, call)))
+
+    @scheduler.handler()
+    async def book(context: Context):
+        await context.step("hold", int)
+        lane, call = await held_back.get()
+        asyncio.get_running_loop().call_soon(cancel, lane, call)
+        await in_group(context.step("ship", ran.append, "shipped"))
+
+    task = await scheduler.submit("book", order_key="seat")
+    await has_step(task, "hold")
+    await task.cancel()
+    await assert_nothing_follows(scheduler, task)
+    assert not ran
+
+
+async def test_a_shielded_clean_up_runs_after_a_cancellation_outside_any_step(scheduler):
+    ran = []
+    is_held = asyncio.Event()
+
+    @scheduler.handler()
+    async def book(context: Context):
+        try:
+            await context.step("hold", int)
+            is_held.set()
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.shield(context.step("free", ran.append, "freed"))
+
+    task = await scheduler.submit("book", order_key="seat")
+    await is_held.wait()
+    await task.cancel()
+    await assert_nothing_follows(scheduler, task)
+    assert ran == ["freed"]

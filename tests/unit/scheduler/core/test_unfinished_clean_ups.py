@@ -294,3 +294,14 @@ def test_a_report_whose_task_is_cancelled_while_it_is_being_loaded_leaves_no_fac
     wait(rig, 1_000_000)
     assert [record.kind for record in records(rig)] == ["not_run"]
     assert not has_unconfirmed_calls(rig)
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_first_call_that_is_stopped_while_it_loads_its_steps_leaves_no_doubt(is_paused):
+    rig = Rig()
+    rig.submit(NewTask("echo", b"{}"))
+    task, fence = started(rig)
+    act(rig, task, "pause" if is_paused else "cancel")
+    end_call(rig, task, fence, Report.REPLAYING)
+    act(rig, task, "cancel")
+    assert not records(rig)

@@ -29,6 +29,7 @@ class Stopping:
         self._status = status
         self._ran_normally_at = 0
         self._was_interrupted = False
+        self._was_cancelled = False
         self._has_read_cancelled = False
         self._has_skipped_clean_up = False
         self._may_have_cut_finally = False
@@ -49,7 +50,7 @@ class Stopping:
         """Return `Context.cancelled`."""
         chain = 0 if _current_task() is None else current_chain()[-1]
         if self._status.is_suspended:
-            self._has_skipped_clean_up |= self._is_handling_suspension(chain)
+            self._has_skipped_clean_up |= self._is_handling_stop(chain)
             self._has_gone_on |= self._has_caught_stop()
         elif self._status.runs_normally:
             self._ran_normally_at = moment()
@@ -66,7 +67,7 @@ class Stopping:
         if status.restarting or (status.finishing and ENCLOSING.get() is None):
             raise asyncio.CancelledError
         if status.is_suspended:
-            self._has_skipped_clean_up |= self._is_handling_suspension(chain)
+            self._has_skipped_clean_up |= self._is_handling_stop(chain)
             self._has_gone_on |= self._has_caught_stop()
             raise asyncio.CancelledError
         if status.runs_normally:
@@ -90,6 +91,10 @@ class Stopping:
     def is_clean_up_step(self, name: str) -> bool:
         """Return whether a step that has been admitted is part of the clean-up."""
         return name in self._clean_up_steps
+
+    def note_cancellation(self) -> None:
+        """Note that a coroutine gets its `CancelledError`."""
+        self._was_cancelled = True
 
     def note_interrupted(self, name: str, cancellation: BaseException) -> None:
         """Note that a step raises `CancelledError` in the function."""
@@ -160,8 +165,8 @@ class Stopping:
         if ENCLOSING.get() is None and task.get_loop() is root.get_loop():
             self._tasks_with_steps.add(task)
 
-    def _is_handling_suspension(self, chain: int) -> bool:
-        return _is_handling_cancellation() or (self._was_interrupted and self._is_new(chain))
+    def _is_handling_stop(self, chain: int) -> bool:
+        return _is_handling_cancellation() or self._is_new(chain)
 
     def _has_caught_stop(self) -> bool:
         """Return whether the calling code knows of the stop. A function's other threads and tasks may not."""
@@ -173,14 +178,15 @@ class Stopping:
         return task is not None and task.cancelling() > 0
 
     def _is_new(self, chain: int) -> bool:
-        """Return whether a coroutine's asyncio task is newer than all that it did before the stop.
+        """Return whether a coroutine's asyncio task has begun since it got its `CancelledError`.
 
         The tasks of `gather` and `shield` do not see the exception that their creator is handling.
         """
-        return self._status.root is not None and chain > self._ran_normally_at
+        knows_of_stop = self._was_cancelled or self._was_interrupted
+        return self._status.root is not None and knows_of_stop and chain > self._ran_normally_at
 
     def _is_clean_up(self, kind: StepKind, chain: int) -> bool:
-        if _is_handling_cancellation() or self._is_new(chain):
+        if self._is_handling_stop(chain):
             return True
         follows_exception = kind == "step" and sys.exception() is not None
         return self._status.root is None and (self._has_read_cancelled or follows_exception)

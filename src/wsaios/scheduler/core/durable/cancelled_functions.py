@@ -21,7 +21,7 @@ from wsaios.kernel.ports.ledger import QueryResult
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.task import Outcome
 from wsaios.scheduler.components.executor.values import Ref
-from wsaios.scheduler.core.durable.clean_up_checks import has_steps, latest_calls
+from wsaios.scheduler.core.durable.clean_up_checks import follows_checked_call, has_steps, latest_calls
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.undos import Undos
 from wsaios.scheduler.core.durable.unfinished import Unfinished, problem_of
@@ -39,7 +39,7 @@ class Cancellation(msgspec.Struct, omit_defaults=True):
         call: The fence of its latest call.
         above: The work that has started it.
         report: What is known about the clean-up of that call.
-        follows_checked_call: The call before that one had no clean-up.
+        follows_checked_call: No call before that one can have left a clean-up.
         error: The exception that ended the call. It is only logged.
         is_concluded: Its undos have been submitted.
         undo_tasks: Those of them that have not ended.
@@ -114,9 +114,9 @@ class CancelledFunctions:
         assert durable is not None
         if not (durable.undos or has_steps(body)) and self._names.isdisjoint(lineage.above):
             return
-        call, earlier_call = latest_calls(body)
+        call, _ = latest_calls(body)
         cancellation = Cancellation(outcome.fence, call, lineage.above, has_undos=durable.undos > 0)
-        cancellation.follows_checked_call = durable.checked_fence == earlier_call
+        cancellation.follows_checked_call = follows_checked_call(body)
         if durable.checked_fence == call:
             cancellation.report = CleanUpReport.FINISHED
         elif body.previous_state == State.RUNNING and durable.read_fence != call and self._knows_calls:

@@ -50,6 +50,16 @@ def latest_calls(body: Body) -> tuple[int, int]:
     return next(fences, 0), next(fences, 0)
 
 
+def follows_checked_call(body: Body) -> bool:
+    """Return whether a task's latest call follows one that had no clean-up, or is its first and has stored no step."""
+    durable = body.durable
+    assert durable is not None
+    _, earlier_call = latest_calls(body)
+    if not earlier_call:
+        return not (body.spilled or durable.recorded)
+    return durable.checked_fence == earlier_call
+
+
 class CleanUpChecks:
     """Takes the reports of calls that end after their attempts are over.
 
@@ -166,10 +176,10 @@ class CleanUpChecks:
         """Record whether a call of an unfinished task has shown a clean-up, and fail the task if it must not."""
         self._forget((task.id, fence))
         durable = task.body.durable
-        call, earlier_call = latest_calls(task.body)
+        call, _ = latest_calls(task.body)
         if durable is None or (call != fence and report != CleanUpReport.SKIPPED):
             return
-        has_not_moved = report == CleanUpReport.REPLAYING and durable.checked_fence == earlier_call
+        has_not_moved = report == CleanUpReport.REPLAYING and follows_checked_call(task.body)
         durable.checked_fence = fence if has_not_moved or report == CleanUpReport.FINISHED else None
         self._table.touch(task)
         if long_wait and self._unfinished.may_clean_up(self._table.shards[task.shard].handler):
