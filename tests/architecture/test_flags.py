@@ -34,7 +34,7 @@ IN_COMMAND_LINES = {
     "ledger/sqlite/connection.py": {"--ledger"},
     "scheduler/core/triggers/gaps.py": {"--from", "--to"},
     "scheduler/service/attention/failed_tasks.py": {"--ids", "--limit", "--needs-attention", "--since", "--state"},
-    "scheduler/service/attention/work.py": {"--app", "--handler", "--state"},
+    "scheduler/service/attention/work.py": {"--app", "--handler", "--state", "--tenant"},
     "scheduler/runtime/clock_check.py": {"--ledger"},
     "registry/working_dir.py": {"--ledger"},
 }
