@@ -1,4 +1,4 @@
-"""A chat page whose answers appear word by word, and survive a page reload or a killed worker.
+"""A stored chat whose answers appear word by word, and survive a page reload or a killed worker.
 
 Run these in this directory, and open http://127.0.0.1:8000:
 
@@ -12,12 +12,11 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Literal
+from typing import Annotated
 
 import msgspec
-from fastapi import FastAPI, HTTPException
+from fastapi import Body, FastAPI, HTTPException
 from fastapi.responses import FileResponse, StreamingResponse
-from pydantic import BaseModel
 
 from wsaios import AsyncClient, Context, Scheduler, errors
 
@@ -28,18 +27,11 @@ scheduler.add_model(MODEL)
 client = AsyncClient()
 
 
-class Message(BaseModel):
-    """One turn of the conversation."""
-
-    role: Literal["user", "assistant"]
-    content: str
-
-
 @scheduler.handler()
-async def reply(context: Context, messages: list[Message]) -> str:
-    """Answer the last message. This runs in the worker."""
-    arguments = {"messages": [message.model_dump() for message in messages]}
-    return await context.call("answer", f"model/{MODEL}", arguments, stream=True)
+async def reply(context: Context, chat: str) -> str:
+    """Answer the chat's last message. This runs in the worker."""
+    messages = await context.history("chat_completions", last=20)
+    return await context.call("answer", f"model/{MODEL}", {"messages": messages}, stream=True)
 
 
 @asynccontextmanager
@@ -58,11 +50,29 @@ async def page() -> FileResponse:
     return FileResponse(Path(__file__).with_name("index.html"))
 
 
-@app.post("/replies")
-async def start_reply(messages: list[Message]) -> dict[str, str]:
-    """Enqueue a reply, and return its task's id."""
-    task = await client.enqueue(reply, messages=messages)
-    return {"id": task.id}
+@app.get("/chats/{name}")
+async def read_chat(name: str) -> list[dict[str, str]]:
+    """Return the last turns of a chat. A real app must pass the signed-in user as `tenant` to each `client.chat()`."""
+    return [
+        {"task": turn.task, "text": turn.text, "state": turn.state, "reply": turn.reply or turn.partial_reply}
+        for turn in await client.chat(reply, name).turns(last=50)
+    ]
+
+
+@app.post("/chats/{name}")
+async def send(name: str, text: Annotated[str, Body()]) -> str:
+    """Store a message, and return the id of the task that answers it."""
+    try:
+        turn = await client.chat(reply, name).send(text, when_busy="interrupt")
+    except errors.InvalidInput as error:
+        raise HTTPException(422, str(error)) from None
+    return turn.id
+
+
+@app.post("/chats/{name}/stop")
+async def stop(name: str) -> None:
+    """Stop the answer that is being written."""
+    await client.chat(reply, name).stop()
 
 
 @app.get("/replies/{task_id}")

@@ -75,8 +75,9 @@ def web_server(folder, env, app="chat:app"):
 def test_the_chat_example_survives_a_reload_and_a_killed_worker(browser, tmp_path):
     url = f"sqlite:///{tmp_path}/work.db"
     gate = threading.Event()
+    stopped = threading.Event()
     with streaming_service() as provider, browser.new_page() as page:
-        provider.answer_with(["Let me <b>think</b> ", gate], ["It left ", gate, "today."], ["You're welcome."])
+        provider.answer_with(["Let me <b>think</b> ", gate], ["It left ", gate, "today."], ["You're welcome.", stopped])
         env = provider.environment | {
             "CHAT_MODEL": "openai:small",
             "PYTHONPATH": str(ROOT / "examples" / "chat"),
@@ -86,12 +87,13 @@ def test_the_chat_example_survives_a_reload_and_a_killed_worker(browser, tmp_pat
 
         def send(message):
             page.get_by_label("Message").fill(message)
-            page.get_by_role("button").click()
+            page.get_by_role("button", name="Send").click()
 
         def worker():
             return CopyProcess(tmp_path, url, "work", "--app", "chat:scheduler", env=env)
 
         with worker() as first, web_server(tmp_path, env) as address:
+            until((tmp_path / "work.db").exists)
             page.goto(address)
             send("Where is my lamp?")
             expect(answers).to_have_text("Let me <b>think</b>")
@@ -102,8 +104,16 @@ def test_the_chat_example_survives_a_reload_and_a_killed_worker(browser, tmp_pat
             with worker():
                 expect(answers).to_have_text("It left")
                 gate.set()
+                expect(page.get_by_role("button", name="Stop")).to_be_hidden()
                 send("Thanks")
                 expect(answers).to_have_text(["It left today.", "You're welcome."])
+                page.get_by_role("button", name="Stop").click()
+                expect(answers.last).to_have_text("You're welcome. (cancelled)")
+                stopped.set()
+                with browser.new_page() as other_browser:
+                    other_browser.goto(page.url)
+                    stored = ["Where is my lamp?", "It left today.", "Thanks", "You're welcome. (cancelled)"]
+                    expect(other_browser.locator("main p")).to_have_text(stored)
     assert provider.requests[-1]["messages"][1] == {"role": "assistant", "content": "It left today."}
 
 
@@ -112,9 +122,7 @@ def guides_page():
 
 
 def examples_page():
-    chat = json.dumps({"messages": [], "task": "task_1"})
-    html = (ROOT / "examples" / "chat" / "index.html").read_text(encoding="utf-8")
-    return f"<script>sessionStorage.setItem('chat', {json.dumps(chat)})</script>{html}"
+    return (ROOT / "examples" / "chat" / "index.html").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize("read_page", [guides_page, examples_page])
@@ -126,6 +134,8 @@ def test_a_page_reconnects_after_a_proxys_error_unless_the_task_is_unknown(brows
     def answer(route):
         if route.request.resource_type == "document":
             return route.fulfill(content_type="text/html; charset=utf-8", body=read_page())
+        if "/chats/" in route.request.url:
+            return route.fulfill(json=[{"task": "task_1", "text": "Where is it?", "state": "open", "reply": ""}])
         if route.request.resource_type == "eventsource":
             connections.append(route.request.url)
         if status == 404 or len(connections) < 2:
