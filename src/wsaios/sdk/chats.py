@@ -3,7 +3,6 @@
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import aclosing
 from pathlib import Path
 from typing import Any, Unpack, cast, get_args
 
@@ -15,7 +14,7 @@ from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.option_types import ChatOptions
 from wsaios.scheduler import requests
-from wsaios.scheduler.api.chats import Ask, all_chats, last_turns, read_file, upload_files
+from wsaios.scheduler.api.chats import Ask, all_chats, last_turns, latest_chats, read_file, upload_files
 from wsaios.sdk.function_calls import FunctionCalls
 from wsaios.sdk.handles import Task
 from wsaios.sdk.identifiers import number_of
@@ -148,15 +147,10 @@ class ChatOperations(Operations):
         return Chat(self, self._ask_for_chat, registered.name, name, {**(registered.defaults or {}), **options})
 
     async def chats(self, *, tenant: str | None = None, limit: int | None = None) -> list[ChatInfo]:
-        """Return the chats of a tenant, or of all tenants, ordered by tenant and name; with `limit`, the first ones."""
-        count = requests.MAX_NUMBER if limit is None else check_integer("limit", limit, 1, requests.MAX_NUMBER)
-        listed = []
-        async with aclosing(all_chats(self._send, tenant or "")) as chats:
-            async for chat in chats:
-                listed.append(chat)
-                if len(listed) == count:
-                    break
-        return listed
+        """Return the chats of a tenant, or of all tenants, latest message first; with `limit`, only so many."""
+        if limit is None:
+            return await all_chats(self._send, tenant or "")
+        return await latest_chats(self._send, tenant or "", check_integer("limit", limit, 1, requests.MAX_NUMBER))
 
     async def _ask_for_chat(self, request: Any, /) -> Any:
         """Answer a request of a `Chat`. Its field `tenant` is empty if the chat names none."""

@@ -35,7 +35,7 @@ def list_chats(
     ledger: LedgerOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """List chats, ordered by tenant and name."""
+    """List chats, latest message first."""
     with open_client(ledger, as_json=as_json) as client:
         chats = client.chats(tenant=tenant or None, limit=limit + 1)
     listed = chats[:limit]
@@ -88,7 +88,7 @@ def export(
 
     async def print_rows(ask: "Ask") -> int:
         count = 0
-        async for info in all_chats(ask, tenant):
+        for info in reversed(await all_chats(ask, tenant)):
             if name in {None, info.name} and (turns := await last_turns(ask, info.tenant, info.name)):
                 print_json(export_row(info.tenant, info.name, turns))
                 count += 1

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, ToolCall
+from wsaios.kernel.chats.turns import ChatFile, ChatTurn, ToolCall
 from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.ids import encode
 from wsaios.kernel.storage.chunks import STORED, tenant_key
@@ -18,6 +18,13 @@ CHATS: Final = "chats"
 """The collection of the turns. A key is a `turn_prefix`, and then `MESSAGE`, `END`, `PARTIAL` or a `call_part`."""
 INDEX: Final = "chats.index"
 """The collection with a `ChatInfo` for each chat, under its `chat_prefix`."""
+RECENT: Final = "chats.recent"
+"""The collection that orders the chats: each one's `chat_prefix`, under the `prefix_of` its latest turn.
+
+If two messages are sent at once, the record of an earlier turn can stay. `INDEX` tells which turn is the latest.
+"""
+RECENT_BY_TENANT: Final = "chats.recent.tenants"
+"""The collection with the same records as `RECENT`, and the tenant before each key."""
 MESSAGE: Final = "0"
 _CALL: Final = "1"
 END: Final = "2"
@@ -82,9 +89,9 @@ def part_of(key: str) -> str:
     return key.rpartition("/")[2]
 
 
-def cursor_after(chat: ChatInfo) -> str:
-    """Return the cursor of the chats that follow this one in a list."""
-    return chat_prefix(chat.tenant, chat.name).encode().hex()
+def recent_keys(tenant: str, task: int) -> list[tuple[str, str]]:
+    """Return the collections and keys that list a chat while this is its latest turn."""
+    return [(RECENT, prefix_of(task)), (RECENT_BY_TENANT, tenant_key(tenant, prefix_of(task)))]
 
 
 def writing(key: str, value: object) -> list[RecordChange]:

@@ -47,12 +47,16 @@ class ChatFile(msgspec.Struct, frozen=True):
 
 
 class NewMessage(msgspec.Struct, frozen=True):
-    """A message on its way to the ledger. With `interrupts`, it stops the earlier turns."""
+    """A message on its way to the ledger. With `interrupts`, it stops the earlier turns.
+
+    The scheduler sets `previous_task` to the chat's latest turn so far.
+    """
 
     chat: str
     text: str
     files: list[ChatFile] = []
     interrupts: bool = False
+    previous_task: int = 0
 
 
 class ToolCall(msgspec.Struct, frozen=True):

@@ -1,11 +1,10 @@
 """The operations on chats that take several requests, for the Python API, the command line and the service alike."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 from wsaios.definitions.chats import check_file_sizes, media_type_of
-from wsaios.kernel.chats.records import cursor_after
 from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, decode_turns
 from wsaios.kernel.ids import decode
 from wsaios.kernel.storage.blobs import Blob
@@ -49,10 +48,24 @@ async def last_turns(ask: Ask, tenant: str, chat: str, last: int = requests.MAX_
     return [turn for turns in reversed(pages) for turn in turns]
 
 
-async def all_chats(ask: Ask, tenant: str) -> AsyncGenerator[ChatInfo, None]:
-    """Yield the chats of a tenant, or of all tenants, ordered by tenant and name."""
-    cursor = ""
-    while page := await ask(requests.ListChats(tenant, cursor, _PAGE)):
-        for chat in page:
-            yield chat
-        cursor = cursor_after(page[-1])
+async def latest_chats(ask: Ask, tenant: str, limit: int) -> list[ChatInfo]:
+    """Return the chats of a tenant, or of all tenants, that have the latest messages, newest first."""
+    chats: list[ChatInfo] = []
+    after = 0
+    while len(chats) < limit and (page := await ask(requests.ListChats(tenant, after, min(limit - len(chats), _PAGE)))):
+        chats += page
+        after = decode(page[-1].last_task)
+    return chats
+
+
+async def all_chats(ask: Ask, tenant: str) -> list[ChatInfo]:
+    """Return each chat of a tenant, or of all tenants, once, newest first."""
+    chats: dict[tuple[str, str], ChatInfo] = {}
+    after = 0
+    # A chat that gets a message meanwhile moves to the newest end, so we read towards that end.
+    while page := await ask(requests.ListChats(tenant, after, _PAGE, oldest_first=True)):
+        chats.update({(chat.tenant, chat.name): chat for chat in page})
+        if len(page) < _PAGE:
+            break
+        after = decode(page[-1].last_task)
+    return sorted(chats.values(), key=lambda chat: decode(chat.last_task), reverse=True)

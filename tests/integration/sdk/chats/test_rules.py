@@ -38,9 +38,25 @@ async def test_a_tenant_and_a_name_identify_a_chat(on_each_database):
         "user: ann T-1",
         "assistant: Done",
     ]
-    assert [(chat.tenant, chat.name) for chat in await on_each_database.chats()] == names
+    assert [(chat.tenant, chat.name) for chat in await on_each_database.chats()] == [names[0], names[2], names[1]]
     assert [chat.name for chat in await on_each_database.chats(tenant="bob")] == ["T-1"]
     assert len(await on_each_database.chats(limit=2)) == 2
+
+
+async def test_chats_are_listed_once_by_their_latest_message(on_each_database, monkeypatch):
+    monkeypatch.setattr("wsaios.scheduler.api.chats._PAGE", 2)
+    chats = {name: on_each_database.chat("obey", name, tenant="bob" if name == "d" else "ann") for name in "abcd"}
+    for name in "bacdb":
+        await say(chats[name], "Hello")
+    await asyncio.gather(*(say(chats["a"], "At once") for _ in range(4)))
+
+    async def names(**options):
+        return "".join(chat.name for chat in await on_each_database.chats(**options))
+
+    assert [await names(), await names(limit=3), await names(limit=9)] == ["abdc", "abd", "abdc"]
+    assert [await names(tenant="ann"), await names(tenant="ann", limit=2)] == ["abc", "ab"]
+    await chats["a"].delete()
+    assert await names() == "bdc"
 
 
 async def test_turns_are_tasks_with_the_chats_options_and_wait_for_each_other(scheduler):

@@ -35,11 +35,11 @@ def test_a_chat_keeps_its_messages_and_replies(http, tenant, chat):
 
 
 def test_chats_and_turns_come_in_pages(http):
-    for chat in "cab":
+    for chat in "bac":
         send(http, chat, "1")
     send(http, "a", "2")
     send(http, "a", "3")
-    assert [chat["name"] for chat in all_pages(http, "/chats", limit=2)] == ["a", "b", "c"]
+    assert [chat["name"] for chat in all_pages(http, "/chats", limit=2)] == ["a", "c", "b"]
     assert [turn["text"] for turn in all_pages(http, "/chats/a/turns", limit=2)] == ["2", "3", "1"]
     problem(http.get("/chats", params={"cursor": "f"}), 422)
     problem(http.get("/chats/a/turns", params={"cursor": "x"}), 422)
@@ -137,7 +137,7 @@ def test_a_viewer_lists_chats_and_reads_no_message(served, http, tenant):
     approval_of(http, asking)
     thinking = send(http, "e", "think")
     first_text(http, thinking)
-    assert [chat["name"] for chat in ok(viewer.get("/chats"))["items"]] == ["c", "d", "e"]
+    assert [chat["name"] for chat in ok(viewer.get("/chats"))["items"]] == ["e", "d", "c"]
     problem(viewer.get("/chats/c/turns"), 403)
     problem(viewer.get(f"/chats/c/turns/{answered}/files/0"), 403)
     assert finished(viewer, f"/tasks/{answered}")["result"] is None

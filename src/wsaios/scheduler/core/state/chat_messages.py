@@ -28,7 +28,12 @@ def store_message(table: TaskTable, task: Task, new: NewTask) -> None:
     prefix = records.turn_prefix(new.tenant, message.chat, task.id)
     commit.records += records.writing(prefix + records.MESSAGE, records.Message(message.text, message.files, now))
     info = msgspec.json.encode(ChatInfo(new.tenant, message.chat, new.handler, encode(task.id), now))
-    commit.records.append(RecordChange(records.INDEX, records.chat_prefix(new.tenant, message.chat), info))
+    chat_key = records.chat_prefix(new.tenant, message.chat)
+    commit.records.append(RecordChange(records.INDEX, chat_key, info))
+    for collection, key in records.recent_keys(new.tenant, message.previous_task):
+        commit.records.append(RecordChange(collection, key, None))
+    for collection, key in records.recent_keys(new.tenant, task.id):
+        commit.records.append(RecordChange(collection, key, chat_key.encode()))
     blob_keys = [tenant_key(new.tenant, file.blob_name) for file in message.files]
     record_use(commit, records.HELD_BY_CHAT + prefix, blob_keys)
     if message.interrupts:

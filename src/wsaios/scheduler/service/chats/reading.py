@@ -12,7 +12,7 @@ from wsaios.definitions.chats import check_chat
 from wsaios.kernel.chats import records
 from wsaios.kernel.chats.turns import MAX_HISTORY_BYTES, OPEN, ChatInfo, ChatTurn, TurnPage
 from wsaios.kernel.errors import InvalidInput, LedgerBroken, UnknownTask
-from wsaios.kernel.functions.durable import end_of
+from wsaios.kernel.functions.durable import end_of, prefix_of
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.storage.chunks import chunk_key, tenant_key
@@ -32,6 +32,12 @@ def chat_of(view: TaskView) -> str:
     return durable.chat
 
 
+async def last_task(record_service: RecordService, tenant: str, chat: str) -> int:
+    """Return the id of a chat's latest turn, or 0 if it has none."""
+    listed = await record_service.get(records.INDEX, [records.chat_prefix(tenant, chat)])
+    return decode(msgspec.json.decode(listed[0].value, type=ChatInfo).last_task) if listed else 0
+
+
 class ChatReader:
     """Answers the requests that read chats."""
 
@@ -40,15 +46,27 @@ class ChatReader:
         self._inspector = inspector
 
     async def chats(self, request: requests.ListChats) -> list[ChatInfo]:
-        """Return a page of chats, ordered by tenant and name."""
+        """Return a page of chats, ordered by their latest message."""
         tenant = check_filter("tenant", request.tenant)
         limit = check_integer("limit", request.limit, 1, requests.MAX_LIST)
-        try:
-            after = bytes.fromhex(request.cursor).decode()
-        except ValueError:
-            raise InvalidInput("cursor", "must be the `next` of the previous page") from None
-        page = await self._records.scan(records.INDEX, tenant and tenant_key(tenant), after, limit, descending=False)
-        return [msgspec.json.decode(record.value, type=ChatInfo) for record in page]
+        collection, prefix = (records.RECENT_BY_TENANT, tenant_key(tenant)) if tenant else (records.RECENT, "")
+        after = prefix + prefix_of(request.after) if request.after else ""
+        chats: list[ChatInfo] = []
+        while missing := limit - len(chats):
+            page = await self._records.scan(collection, prefix, after, missing, descending=not request.oldest_first)
+            chats += await self._still_latest(page, prefix)
+            if len(page) < missing:
+                break
+            after = page[-1].key
+        return chats
+
+    async def _still_latest(self, page: list[Record], prefix: str) -> list[ChatInfo]:
+        """Return the chats that these records list, apart from those that have had a later message."""
+        by_key = {}
+        for record in await self._records.get(records.INDEX, list({entry.value.decode() for entry in page})):
+            chat = msgspec.json.decode(record.value, type=ChatInfo)
+            by_key[prefix + prefix_of(decode(chat.last_task))] = chat
+        return [by_key[entry.key] for entry in page if entry.key in by_key]
 
     async def turns(self, request: requests.ChatTurns) -> bytes:
         """Return a `TurnPage` as JSON."""

@@ -18,7 +18,7 @@ from wsaios.scheduler import requests
 from wsaios.scheduler.core.durable.chats import INTERRUPTED
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.calls.live_texts import LiveTextService
-from wsaios.scheduler.service.chats.reading import chat_of
+from wsaios.scheduler.service.chats.reading import chat_of, last_task
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.posting import post
 from wsaios.scheduler.service.storage.records import RecordService
@@ -59,6 +59,7 @@ class ChatWriter:
             options["idempotency_key"] = f"chat:{blake2b(scoped.encode(), digest_size=16).hexdigest()}"
         if message.interrupts:
             await self._keep_live_text(tenant, message.chat)
+        message = msgspec.structs.replace(message, previous_task=await last_task(self._records, tenant, message.chat))
         sent = ClientToken(request.token, request.again)
         task = await self._submissions.submit_turn(request.handler, message, options, sent)
         if message.interrupts:

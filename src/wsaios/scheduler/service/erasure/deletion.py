@@ -126,6 +126,7 @@ class Deletion:
         prefix = tenant_key(self._tenant)
         self._report.turns += await count_turns(scope)
         self._report.files += await count_files(scope)
+        await self._erase_linked(chats.RECENT_BY_TENANT, prefix, chats.RECENT)
         async for links in scope.records(OWNERS, prefix):
             await self._erase_links(links)
         async for quotes in scope.records(AUDITED_VALUES, prefix):

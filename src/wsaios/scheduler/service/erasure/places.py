@@ -104,7 +104,12 @@ def of_goal(goal: str) -> list[KeyRange]:
 def of_turn(tenant: str, chat: str, task: int) -> list[KeyRange]:
     """Return a turn's records in its chat."""
     prefix = chats.turn_prefix(tenant, chat, task)
-    return [under(chats.CHATS, prefix), under(STORED, prefix), under(blobs.USES, chats.HELD_BY_CHAT + prefix)]
+    return [
+        *(only(collection, key) for collection, key in chats.recent_keys(tenant, task)),
+        under(chats.CHATS, prefix),
+        under(STORED, prefix),
+        under(blobs.USES, chats.HELD_BY_CHAT + prefix),
+    ]
 
 
 def of_gateway_file(file_id: str) -> list[KeyRange]:

@@ -12,13 +12,11 @@ from msgspec.structs import replace
 
 from wsaios.definitions.calls import check_name
 from wsaios.definitions.chats import check_chat
-from wsaios.kernel.chats import records as chats
-from wsaios.kernel.chats.turns import ChatInfo
 from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.erasure.erasures import ERASURES, Erased, Erasure
 from wsaios.kernel.erasure.owners import OWNERS, UNOWNED_ANSWERS
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible, Unacknowledged
-from wsaios.kernel.ids import decode, encode
+from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import ForgetErased
 from wsaios.kernel.ports.ledger import FactsOf, Removal
 from wsaios.kernel.ports.log import Log
@@ -31,6 +29,7 @@ from wsaios.scheduler import requests
 from wsaios.scheduler.core.triggers.events import UNDELIVERED
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.service.chats.reading import last_task
 from wsaios.scheduler.service.erasure.deletion import Deletion, count_files, count_turns
 from wsaios.scheduler.service.erasure.scope import Progress, Scope, names_of
 from wsaios.scheduler.service.erasure.stopping import Stopper
@@ -109,11 +108,9 @@ class Eraser:
             NotPossible: a turn has yet to stop. The deletion is on record, and a scheduler finishes it.
         """
         tenant = check_chat(request.tenant, request.chat)
-        listed = await self._records.get(chats.INDEX, [chats.chat_prefix(tenant, request.chat)])
-        if not listed:
+        if not (task := await last_task(self._records, tenant, request.chat)):
             return 0
-        last_task = decode(msgspec.json.decode(listed[0].value, type=ChatInfo).last_task)
-        report = await self._erase(Erasure(tenant, last_task, request.chat))
+        report = await self._erase(Erasure(tenant, task, request.chat))
         if not report.finished:
             hint = f"not erased: {report.not_erased[0]}"
             raise NotPossible("delete", f"the chat {request.chat!r} now", "still stopping", hint)

@@ -8,7 +8,6 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from wsaios.definitions.chats import check_chat, check_turn
-from wsaios.kernel.chats.records import cursor_after
 from wsaios.kernel.chats.turns import (
     MAX_FILES_BYTES,
     MAX_TEXT_BYTES,
@@ -32,7 +31,6 @@ from wsaios.server.rest.parameters import (
     Name,
     Page,
     PageSize,
-    RecordCursor,
     number_in,
     number_in_path,
     page,
@@ -90,10 +88,11 @@ async def send_chat_message(call: Call, chat: Name, body: NewChatMessage) -> Acc
 
 @routes.add("GET", "/chats", Role.VIEWER)
 async def list_chats(
-    call: Call, *, tenant: Filter = "", cursor: RecordCursor = "", limit: PageSize = PAGE_SIZE
+    call: Call, *, tenant: Filter = "", cursor: Cursor = "", limit: PageSize = PAGE_SIZE
 ) -> Page[ChatInfo]:
-    """List chats, ordered by tenant and name."""
-    return page(await call.guard.ask(requests.ListChats(tenant, cursor, limit)), limit, cursor_after)
+    """List chats, latest message first."""
+    chats = await call.guard.ask(requests.ListChats(tenant, number_in("cursor", cursor, "task"), limit))
+    return page(chats, limit, lambda chat: chat.last_task)
 
 
 @routes.add("GET", "/chats/{chat:path}/turns", Role.SUBMITTER)
