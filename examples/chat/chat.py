@@ -28,7 +28,7 @@ client = AsyncClient()
 
 
 @scheduler.handler()
-async def reply(context: Context, chat: str) -> str:
+async def reply(context: Context, chat: str) -> str:  # noqa: ARG001  # every turn gets its chat's name
     """Answer the chat's last message. This runs in the worker."""
     messages = await context.history("chat_completions", last=20)
     return await context.call("answer", f"model/{MODEL}", {"messages": messages}, stream=True)
