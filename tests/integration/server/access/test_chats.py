@@ -6,7 +6,7 @@ from tests.integration.sdk.agents.helpers import approvals_of
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import PDF, say
 from tests.integration.server.access.service import started
-from wsaios.kernel.errors import Forbidden, QuotaExceeded
+from wsaios.kernel.errors import Forbidden, QuotaExceeded, UnknownTask
 
 URL = "sqlite:///work.db"
 HANDLERS = {"obey": shop.obey}
@@ -31,6 +31,8 @@ async def test_a_key_reaches_only_the_chats_of_its_tenant(service):
         await foreign.send("Hi")
     with pytest.raises(Forbidden):
         await foreign.read_file(turn, turn.files[0])
+    with pytest.raises(UnknownTask):
+        await service.b.chat("obey", "T-1").read_file(turn, turn.files[0])
     assert (await service.b.chats(), await service.b.chat("obey", "T-1").turns()) == ([], [])
     assert await service.root.chat("obey", "T-1", tenant="a").read_file(turn, turn.files[0]) == PDF
 

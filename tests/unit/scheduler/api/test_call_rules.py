@@ -23,6 +23,7 @@ FILTERS = {
     (requests.GetUsage, "batch"),
     (requests.ListTasks, "batch"),
     (requests.ListWaits, "task"),
+    (requests.ReadChatFile, "task"),
     (requests.SignalOn, "run"),
 }
 """These fields only narrow a request that is restricted to the tenant anyway."""
