@@ -22,9 +22,9 @@ def owner_link(tenant: str, work: int, collection: str, key: str, expires_us: in
     return RecordChange(OWNERS, owner_prefix(tenant, work) + key, collection.encode(), expires_us)
 
 
-def batch_link(tenant: str, batch: int, expires_us: int) -> RecordChange:
-    """Return the link to all of a batch's records in `CACHED_BY_BATCH`, which may outlast the batch."""
-    return owner_link(tenant, batch, CACHED_BY_BATCH, f"{batch}/", expires_us)
+def batch_link(tenant: str, work: int, batch: int, expires_us: int) -> RecordChange:
+    """Return the link from `work` to all of a batch's records in `CACHED_BY_BATCH`, which may outlast the batch."""
+    return owner_link(tenant, work, CACHED_BY_BATCH, f"{batch}/", expires_us)
 
 
 def linked_key(link_key: str) -> str:

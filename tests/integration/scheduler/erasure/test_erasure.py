@@ -16,6 +16,7 @@ from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.erasure import service
 from wsaios.scheduler.service.storage.blobs import PART_BYTES
+from wsaios.sdk.admin.maintenance import prune
 
 SQLITE = "sqlite:///work.db"
 
@@ -185,3 +186,43 @@ async def test_a_running_batch_and_a_running_workflow_are_stopped_and_erased(url
         await eventually(scheduler.tasks, lambda tasks: [task.state for task in tasks] == ["running"] * 3)
         assert await scheduler.erase(tenant="ann") == Erased(tasks=3, batches=1, runs=1)
         assert await contents.places_with(url, "annsword") == set()
+
+
+async def test_a_deleted_chat_takes_the_cached_answers_of_its_pruned_turns(url):
+    scheduler = shop.build(url)
+
+    @scheduler.handler()
+    async def delegate(context: shop.Context, chat: str) -> None:
+        await context.call("inner", "support_step", {"text": f"{chat}word"})
+
+    @scheduler.handler()
+    async def support_step(context: shop.Context, text: str) -> None:
+        await context.call("one", "model/chat", {"prompt": text})
+        await context.call_many("many", "model/chat", [{"prompt": f"row {text}"}])
+
+    async with scheduler:
+        for name in ("first", "second"):
+            await (await scheduler.chat("delegate", name).send("Hi")).result()
+    await asyncio.to_thread(prune, url, 0)
+    async with shop.build(url) as scheduler:
+        assert await scheduler.tasks() == []
+        assert "model_cache" in await contents.places_with(url, "firstword")
+        await scheduler.chat("delegate", "first").delete()
+        assert await contents.places_with(url, "firstword") == set()
+        assert "model_cache" in await contents.places_with(url, "row secondword")
+
+
+async def test_the_report_names_a_chat_to_which_an_erased_task_has_sent_a_message():
+    scheduler = shop.build(SQLITE)
+    chat = scheduler.chat("support", "ticket")
+
+    @scheduler.handler()
+    async def forward(text: str) -> None:
+        await (await chat.send(text)).result()
+
+    async with scheduler:
+        task = await scheduler.submit("forward", {"text": "Hi"})
+        await task.result()
+        report = await scheduler.erase(task=task)
+        assert report.not_erased == ["the messages that it has sent to the chat 'ticket'; delete that chat"]
+        assert [turn.text for turn in await chat.turns()] == ["Hi"]

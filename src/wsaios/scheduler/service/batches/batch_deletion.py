@@ -96,7 +96,7 @@ class BatchDeletion:
         last_us = max((link.expires_us for link in own_links), default=0)
         while page := await self._records.scan(CACHED_BY_BATCH, prefix, "", _PAGE, descending=False):
             last_us = max(last_us, *(record.expires_us for record in page))
-            changes = [batch_link(tenant, new_batch_id, last_us)]
+            changes = [batch_link(tenant, new_batch_id, new_batch_id, last_us)]
             for record in page:
                 new_key = f"{new_batch_id}/{record.key.removeprefix(prefix)}"
                 changes.append(RecordChange(CACHED_BY_BATCH, new_key, b"", record.expires_us))

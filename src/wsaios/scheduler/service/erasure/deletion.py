@@ -97,12 +97,21 @@ class Deletion:
         if not ids:
             return
         if not self._scope.erasure.is_whole_tenant:
+            self._report_other_chats(views)
             uses = (await self._reads.asked(RecordsByKey(blobs.USES, tuple(map(str, ids)), 0))).records
             await self._note_blobs([*uses, *await self._under(blobs.USES, [f"{task}/" for task in ids])])
             await self._erase_owned([owner_prefix(self._tenant, task) for task in ids])
         ranges = [place for task in ids for place in places.of_task(self._tenant, task)]
         await self._pruning.erase(Removal(self._tenant, ranges, tasks=ids, keys=self._keys), _ROWS)
         self._report.tasks += len(ids) - len(await self._reads.tasks_by_id(ids))
+
+    def _report_other_chats(self, views: list[TaskView]) -> None:
+        """Name the chats to which the erased work has sent messages. A chat keeps those until it is deleted."""
+        names = {view.row.body.durable.chat for view in views if view.row.body.durable is not None}
+        for name in sorted(names - {"", self._scope.erasure.chat}):
+            messages = f"the messages that it has sent to the chat {name!r}; delete that chat"
+            if messages not in self._report.not_erased:
+                self._report.not_erased.append(messages)
 
     async def _delete_turns(self) -> None:
         chat = self._scope.erasure.chat

@@ -14,15 +14,14 @@ from wsaios.definitions.calls import check_name
 from wsaios.definitions.chats import check_chat
 from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.erasure.erasures import ERASURES, Erased, Erasure
-from wsaios.kernel.erasure.owners import OWNERS, UNOWNED_ANSWERS
+from wsaios.kernel.erasure.owners import UNOWNED_ANSWERS
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, NotPossible, Unacknowledged
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import ForgetErased
 from wsaios.kernel.ports.ledger import FactsOf, Removal
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reports.views import moment
-from wsaios.kernel.storage.chunks import tenant_key
-from wsaios.kernel.storage.record import MODEL_CACHE, RecordChange
+from wsaios.kernel.storage.record import RecordChange
 from wsaios.kernel.tasks.lock import SERVER_TENANT
 from wsaios.kernel.workflows.trigger import EmittedEvent
 from wsaios.scheduler import requests
@@ -181,11 +180,11 @@ class Eraser:
             await self._save(key, progress)
             scope = Scope(progress, self._reads, self._inspector)
             await scope.load()
-            has_pruned_turns = len(await self._reads.tasks_by_id(scope.turns)) < len(scope.turns)
             if not await self._attempt_until_done(key, scope, report):
                 return
             _count_work(report, progress.work)
-            report.not_erased += await self._unreachable_answers(erasure.tenant, has_pruned_turns=has_pruned_turns)
+            if not erasure.chat:
+                report.not_erased += await self._unreachable_answers()
             # The record must name nobody when the files are cleaned.
             await self._records.write([RecordChange(ERASURES, key, b"")])
             if reason := await self._clean_files(key):
@@ -238,17 +237,12 @@ class Eraser:
         stored = msgspec.convert((await self._reads.asked(FactsOf(UNDELIVERED))).facts, list[EmittedEvent])
         return [event.id for event in stored if event.tenant == tenant]
 
-    async def _unreachable_answers(self, tenant: str, *, has_pruned_turns: bool) -> list[str]:
-        """Name the cached answers that may belong to the erased work, although no link says so."""
-        unreachable = [
+    async def _unreachable_answers(self) -> list[str]:
+        """Name the cached answers that may belong to the erased work, although no link says so. No chat has any."""
+        return [
             f"any answers cached before the upgrade to 0.16.0; they expire by {moment(old.expires_us):%Y-%m-%d}"
             for old in await self._records.scan(UNOWNED_ANSWERS, "", "", 1, descending=False)
         ]
-        if has_pruned_turns:
-            links = await self._records.scan(OWNERS, tenant_key(tenant), "", _ROWS, descending=True)
-            if any(link.value == MODEL_CACHE.encode() for link in links):
-                unreachable.append("any cached answers of the turns that were already pruned, until they expire")
-        return unreachable
 
     async def _clean_files(self, key: str) -> str:
         """End an erasure that has deleted everything. Say why that must wait, if it must."""
