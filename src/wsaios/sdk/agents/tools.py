@@ -198,11 +198,16 @@ class _Tool:
             if (remembered := self._remembered(block, name, identity, arguments)) is not None:
                 if denial is not None:
                     await remembered.note("denied", denial)
-                remembered.edit(edits)
+                remembered.edit(self._as_passed(edits, body))
                 body = partial(remembered.run_async if self._is_async else remembered.run_blocking, body)
             if denial is not None:
                 return self._as_result(denial)
             return await self._run_or_fail_block(block, name, arguments, body)
+
+    def _as_passed(self, edits: dict[str, Any], body: "partial[Any]") -> dict[str, Any]:
+        """Return edits as the tool gets them. Their conversion may have changed them, or dropped unknown fields."""
+        passed = self.read(body.args, body.keywords).data if edits else {}
+        return {name: passed.get(name, value) for name, value in edits.items()}
 
     async def _run_or_fail_block(self, block: Block, name: str, arguments: ToolArguments, body: "partial[Any]") -> Any:
         try:

@@ -1,6 +1,8 @@
 """What a chat stores, and what the next turn reads."""
 
 import asyncio
+import threading
+from dataclasses import dataclass
 
 import pytest
 
@@ -10,9 +12,11 @@ from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import lines_of, say, stop_while_shipping
 from tests.polling import eventually
 from wsaios import Context, RetryAfter
+from wsaios.clients import durable, step
 from wsaios.kernel.chats.history import UNFINISHED
 from wsaios.kernel.errors import IdempotencyConflict
 from wsaios.kernel.ports.ledger import FactsOf
+from wsaios.scheduler.core.durable.chats import Chats
 from wsaios.scheduler.core.state.chat_messages import INTERRUPTS
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.agents import remembered
@@ -146,6 +150,32 @@ async def test_a_denial_and_an_edit_are_in_the_history(on_each_database):
     assert shop.effects == [40]
 
 
+@dataclass
+class Address:
+    city: str
+    country: str = "DE"
+
+
+async def test_the_history_has_an_edited_value_as_the_tool_got_it(scheduler):
+    @step(approval=True, editable=["to"])
+    async def redirect(to: Address) -> None:
+        shop.effects.append(to)
+
+    @scheduler.handler()
+    async def redirecting(context: Context, chat: str) -> None:
+        with durable(context, conversation=chat):
+            await redirect(Address("Lyon", "FR"))
+
+    chat = scheduler.chat(redirecting, "T-1")
+    task = await chat.send("Move it")
+    (wait,) = await approvals_of(task)
+    await task.signal(wait.name, {"approved": True, "arguments": {"to": {"city": "Paris", "contry": "FR"}}})
+    await task.result(LIMIT_S)
+
+    assert shop.effects == [Address("Paris", "DE")]
+    assert (await chat.turns())[0].calls[0].arguments == {"to": {"city": "Paris"}}
+
+
 async def test_an_interruption_cancels_all_earlier_turns_and_keeps_their_messages(on_each_database, url):
     chat = on_each_database.chat("obey", "T-1")
     asking = await chat.send("refund 400")
@@ -162,7 +192,7 @@ async def test_an_interruption_cancels_all_earlier_turns_and_keeps_their_message
         "user: No, wait",
     ]
     assert [turn.state for turn in await chat.turns()] == ["cancelled", "cancelled", "succeeded"]
-    assert "waiting" not in [step.state for step in await asking.steps()]
+    assert "waiting" not in [stored.state for stored in await asking.steps()]
     with reading_of(url) as reads:
         assert not reads.asked(FactsOf(INTERRUPTS)).facts
     assert shop.effects == []
@@ -213,6 +243,40 @@ async def test_the_history_matches_the_effect_when_an_approval_races_an_interrup
 
     result = (await earlier_lines(chat))[2]
     assert (result, shop.effects) in [("result: refunded 400", [400]), (NOT_RUN, [])]
+
+
+@pytest.mark.parametrize("how", ["stop", "interrupt"])
+async def test_a_tool_does_not_run_if_the_stop_is_committed_just_before_it_begins(scheduler, monkeypatch, how):
+    is_about_to_begin = threading.Event()
+    may_begin = threading.Event()
+    refusals = []
+    beginning = remembered.RememberedCall._beginning  # noqa: SLF001  # no public hook is this late
+
+    def late_beginning(call):
+        is_about_to_begin.set()
+        may_begin.wait(LIMIT_S)
+        return beginning(call)
+
+    def cancel_nothing(core, event, *_):
+        core._table.reply(event.token, 0)  # noqa: SLF001  # it stands in for a method
+
+    monkeypatch.setattr(remembered.RememberedCall, "_beginning", late_beginning)
+    monkeypatch.setattr(remembered.RememberedCall, "_time_to_cancel_s", lambda call: refusals.append(call) or 0)
+    shop.may_finish.set()
+    chat = scheduler.chat("obey", "T-1")
+    await chat.send("ship_in_thread Oslo")
+    await eventually(is_about_to_begin.is_set)
+    if how == "stop":
+        await chat.stop()
+    else:
+        # The message is committed before the cancellations, which never come here.
+        monkeypatch.setattr(Chats, "_turns_loaded", cancel_nothing)
+        await chat.send("No", when_busy="interrupt")
+    may_begin.set()
+
+    await eventually(lambda: refusals or shop.effects)
+    assert shop.effects == []
+    assert (await chat.turns())[0].calls == []
 
 
 async def test_live_text_is_streamed_and_a_stopped_turn_keeps_it_from_the_model(scheduler):
