@@ -226,3 +226,44 @@ async def test_the_report_names_a_chat_to_which_an_erased_task_has_sent_a_messag
         report = await scheduler.erase(task=task)
         assert report.not_erased == ["the messages that it has sent to the chat 'ticket'; delete that chat"]
         assert [turn.text for turn in await chat.turns()] == ["Hi"]
+
+
+async def test_an_undo_that_takes_a_while_is_not_cancelled(monkeypatch):
+    monkeypatch.setattr(service, "WAIT_S", 0.3)
+    may_end = asyncio.Event()
+    undone = []
+    scheduler = shop.build(SQLITE)
+
+    @scheduler.handler()
+    async def release(context: shop.Context) -> None:
+        await context.call("slowly", "wait_and_release")
+        undone.append("all")
+
+    @scheduler.handler()
+    async def wait_and_release() -> None:
+        undone.append("begun")
+        await may_end.wait()
+
+    @scheduler.handler()
+    async def reserve(context: shop.Context) -> None:
+        async with context.on_cancel("undo", "release"):
+            await context.wait_for("never")
+
+    async with scheduler:
+        task = await scheduler.submit("reserve", tenant="ann")
+        await shop.open_wait(task)
+        await scheduler.cancel(task.id)
+        await eventually(lambda: undone)
+        assert "the undo" in (await scheduler.erase(tenant="ann")).not_erased[0]
+        may_end.set()
+        await eventually(scheduler.tasks, lambda tasks: not tasks)
+    assert undone == ["begun", "all"]
+
+
+async def test_a_scheduler_that_stops_leaves_no_erasure_running(monkeypatch):
+    monkeypatch.setattr(service, "WAIT_S", 0.05)
+    monkeypatch.setattr(service.Eraser, "_attempt", lambda *_: asyncio.Event().wait())
+    before = asyncio.all_tasks()
+    async with shop.build(SQLITE) as scheduler:
+        assert not (await scheduler.erase(tenant="ann")).finished
+    assert not [task for task in asyncio.all_tasks() - before if "Eraser" in repr(task)]
