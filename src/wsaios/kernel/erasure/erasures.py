@@ -10,7 +10,7 @@ NOT_COVERED: Final = (
     "backups and copies of the ledger, output files, log files and traces",
     "what model providers, callbacks and your own tools have received",
     "fragments in the files of a PostgreSQL ledger, or of a SQLite ledger above 128 MiB, until those are rewritten",
-    "the audit log, which has the names of triggers, goals, chats and events",
+    "the audit log, which has the names of triggers and events, and of goals that were added before 0.16.0",
     "usage, quotas, limits, API keys and the shared state, which stay on purpose",
 )
 

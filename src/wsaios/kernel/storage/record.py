@@ -15,7 +15,7 @@ API_KEYS: Final = "api_keys"
 AUDIT: Final = "audit"
 """The collection of the audit log, which is never pruned."""
 AUDITED_VALUES: Final = "audit.values"
-"""The collection that tells which audit entries quote a task's values, under its tenant and its `prefix_of`.
+"""The collection that tells which audit entries quote a tenant's data, under the tenant and a task's `prefix_of`.
 
 A value is a list of the `RecordChange`s that remove the quotes, in msgpack.
 """

@@ -15,8 +15,8 @@ from wsaios.kernel.tasks.task import (
     PRIORITY_MAX,
     HandlerSpec,
 )
-from wsaios.scheduler.requests import BatchStatusOf, Request, Responder, RunStatus, StatusOf
-from wsaios.server.access.audit import AuditLog
+from wsaios.scheduler.requests import BatchStatusOf, PutRecords, Request, Responder, RunStatus, StatusOf
+from wsaios.server.access.audit import AuditLog, quoting
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.quotas import Quotas
 
@@ -73,6 +73,12 @@ class Caller:
     async def audit(self, action: str, target: str) -> None:
         """Log a change that this caller has made."""
         await self._log.add(self.identity, action, target)
+
+    async def audit_until_erased(
+        self, action: str, target: str, tenant: str, *, task: int = 0, erased: str = "(erased)"
+    ) -> None:
+        """Log a change whose target may be personal data. Erasing the task or the tenant replaces it with `erased`."""
+        await self.forward(PutRecords(quoting(self.audit_records(action, erased), target, tenant, task)))
 
     def audit_records(self, action: str, target: str) -> list[RecordChange]:
         """Return the records that log a change by this caller, for a request that stores them with the change."""

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from wsaios.kernel.ports.trace_context import continued
 from wsaios.scheduler import requests
 from wsaios.server.access.caller import Caller
+from wsaios.server.access.identity import Role
 from wsaios.server.access.options import call_options
 
 
@@ -30,9 +31,19 @@ async def send(caller: Caller, request: requests.SendMessage) -> int:
     return task_id
 
 
+async def stop(caller: Caller, request: requests.StopChat) -> int:
+    """Stop one of the tenant's chats. As with a task, only an operator's stop is logged."""
+    scoped = _scoped(caller, request)
+    count: int = await caller.forward(scoped)
+    if caller.identity.role >= Role.OPERATOR:
+        await caller.audit_until_erased("stop chat", request.chat, scoped.tenant)
+    return count
+
+
 async def delete(caller: Caller, request: requests.DeleteChat) -> Any:
     """Delete one of the tenant's chats."""
     scoped = _scoped(caller, request)
     deleted = await caller.forward(scoped)
     caller.quotas.freed_bytes(scoped.tenant)
+    await caller.audit_until_erased("delete chat", request.chat, scoped.tenant)
     return deleted

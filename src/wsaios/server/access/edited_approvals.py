@@ -1,17 +1,12 @@
-"""Log both values of an argument that an approver has edited, in a way that an erasure can undo."""
+"""Describe the arguments that an approver has edited, with both values, for the audit log."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
 
 import msgspec
-from msgspec.structs import replace
 
-from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.functions.tool_approvals import edits_in, shown_call
-from wsaios.kernel.storage.chunks import tenant_key
-from wsaios.kernel.storage.record import AUDITED_VALUES, RecordChange
 from wsaios.scheduler import requests
-from wsaios.server.access.audit import AuditEntry
 
 _MAX_WAITS: Final = 1000
 _MAX_VALUE_CHARS: Final = 200
@@ -23,14 +18,6 @@ class EditedCall(NamedTuple):
     tenant: str
     task: int
     summary: str
-
-    def audit_records(self, plain: list[RecordChange]) -> list[RecordChange]:
-        """Return the records of an audit entry with the edits added, and the one with which an erasure removes them."""
-        entry = msgspec.json.decode(plain[0].value or b"", type=AuditEntry)
-        value = msgspec.json.encode(replace(entry, target=f"{entry.target} edited {self.summary}"))
-        key = tenant_key(self.tenant, prefix_of(self.task) + entry.id)
-        undo = RecordChange(AUDITED_VALUES, key, msgspec.msgpack.encode(plain))
-        return [*(replace(record, value=value) for record in plain), undo]
 
 
 async def edited_call(ask: Callable[[Any], Awaitable[Any]], request: requests.SignalTask) -> EditedCall | None:

@@ -34,7 +34,9 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
     options = await _checked_options(caller, own["tenant"], request.options, is_stored=existing is not None)
     priority = priority if request.priority is None else request.priority
     await caller.quotas.check_usage(own["tenant"])
-    return await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
+    goal: GoalView = await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
+    await caller.audit_until_erased("add goal", request.desc[:200], own["tenant"], erased=goal["id"])
+    return goal
 
 
 async def update(caller: Caller, request: requests.UpdateGoal) -> GoalView:

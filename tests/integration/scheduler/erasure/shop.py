@@ -148,7 +148,7 @@ async def add_triggers(client, tenant, word):
 async def add_goal(ask, tenant, word):
     strategies = [{"actions": ["score"], "params": {"text": [word, f"other {word}"]}}]
     options = {"metric": "feedback.rank + result.score", "feedback": True, "strategies": strategies}
-    goal = await ask(requests.AddGoal(f"{tenant}sname", None, 3600, tenant, options))
+    goal = await ask(requests.AddGoal(word, None, 3600, tenant, options))
     await eventually(lambda: ask(requests.GoalCycles(goal["id"], 0, 1)))
 
 

@@ -1,12 +1,19 @@
 """Keys, tenants, roles and quotas apply to chats as they do to tasks."""
 
+import asyncio
+
 import pytest
 
 from tests.integration.sdk.agents.helpers import approvals_of
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import PDF, say
 from tests.integration.server.access.service import started
+from tests.polling import eventually
+from wsaios import Context
+from wsaios.clients import durable, step
 from wsaios.kernel.errors import Forbidden, QuotaExceeded, UnknownTask
+from wsaios.scheduler import requests
+from wsaios.sdk.identifiers import number_of
 
 URL = "sqlite:///work.db"
 HANDLERS = {"obey": shop.obey}
@@ -72,3 +79,38 @@ async def test_messages_count_as_stored_bytes_until_their_chat_is_deleted():
             await chat.send("y" * 3000)
         await chat.delete()
         assert await say(chat, "y" * 3000) == "Done"
+
+
+async def test_an_edit_is_logged_with_its_own_approval_and_only_the_changed_arguments():
+    @step(approval=True, editable=["amount", "note"])
+    async def pay(amount: int, note: str = "") -> int:
+        return amount
+
+    async def pay_all(context: Context, chat: str) -> list[int]:
+        with durable(context, conversation=chat):
+            return await asyncio.gather(pay(100), pay(200))
+
+    async with started(URL, handlers={"pay_all": pay_all}) as service:
+        task = await service.a.chat("pay_all", "T-1").send("Pay")
+        listing = requests.ListWaits("a", "", 10, number_of(task.id))
+        first, _ = await eventually(lambda: service.a.ask(listing), lambda waits: len(waits) == 2)
+        await task.signal(first.event, {"approved": True, "arguments": {"amount": 1}})
+
+        (entry,) = await service.root.guard.audit_log()
+        assert entry.target.endswith(f"edited amount: {first.show['arguments']['amount']} -> 1")
+
+
+async def test_erasing_a_tenant_takes_the_names_of_its_chats_out_of_the_audit_log(service):
+    for user, name in ((service.a, "ann@example.com"), (service.b, "bob@example.com")):
+        await say(user.chat("obey", name), "Hi")
+        await user.chat("obey", name).stop()
+    await service.root.chat("obey", "ann@example.com", tenant="a").delete()
+    assert str(await service.root.guard.audit_log()).count("ann@example.com") == 2
+
+    await service.root.erase(tenant="a")
+    assert [(entry.action, entry.target) for entry in await service.root.guard.audit_log()] == [
+        ("erase", "tenant a"),
+        ("delete chat", "(erased)"),
+        ("stop chat", "bob@example.com"),
+        ("stop chat", "(erased)"),
+    ]
