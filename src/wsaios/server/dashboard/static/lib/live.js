@@ -3,6 +3,7 @@ import { request } from "./api.js";
 import { hideNotice, showError } from "./notice.js";
 
 const POLL_MS = 2000;
+const FINISHED_POLL_MS = 5000;
 // Pausing for ten times as long as a refresh took keeps a large ledger or a busy server from being asked too often.
 export const PAUSE_FACTOR = 10;
 
@@ -85,7 +86,7 @@ function followChanges(path, signal, draw, { everyMs = 5000, stops = false }) {
         .finally(() => (stream = null));
     await Promise.all([
       sleep(Math.max(250, tookMs * 2)),
-      Promise.race([changed, sleep(Math.max(everyMs, tookMs * PAUSE_FACTOR))]),
+      Promise.race([changed, sleep(Math.max(finished ? FINISHED_POLL_MS : everyMs, tookMs * PAUSE_FACTOR))]),
     ]);
     return false;
   });
