@@ -168,7 +168,13 @@ class Triggers:
 
     @watched
     async def backfill(
-        self, name: str, first: date | str, last: date | str | None = None, *, dry_run: bool = False
+        self,
+        name: str,
+        first: date | str,
+        last: date | str | None = None,
+        *,
+        dry_run: bool = False,
+        skip_succeeded: bool = False,
     ) -> Sequence[datetime]:
         """Run a cron trigger for its past times, one after another. Return the times once they are queued.
 
@@ -179,13 +185,14 @@ class Triggers:
             first: The first date or time, such as ``"2026-03-05"``. Without a time zone, it is in the schedule's.
             last: The last date or time, which is included too. It defaults to `first`.
             dry_run: Only return the times.
+            skip_succeeded: Leave out the times whose work has succeeded.
 
         Raises:
             InvalidInput: the period is reversed or in the future, or has no times or more than 1,000.
             NotPossible: the trigger is paused or broken, or no scheduler is running.
         """
         last = first if last is None else last
-        return await self._send(requests.BackfillTrigger(name, str(first), str(last), dry_run))
+        return await self._send(requests.BackfillTrigger(name, str(first), str(last), dry_run, skip_succeeded))
 
     @watched
     async def cancel_backfill(self, name: str) -> Sequence[datetime]:

@@ -13,7 +13,9 @@ from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.inference.serving.cost_estimates import Preview
 from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.storage.record import RESPONSES
 from wsaios.kernel.tasks.task import HandlerSpec
+from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.api.text_readers import TextReaders
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
@@ -90,6 +92,7 @@ class Server:
             model_bytes=view.max_payload_bytes,
             online_wait_s=partial(online_wait_s, registry.models),
             openai=BatchRunner(responder, access, view.log, view.max_payload_bytes),
+            responses=Records(responder.ask, RESPONSES),
         )
         provider = None if registry.traces is None else registry.traces.provider
         undocumented = [

@@ -92,6 +92,7 @@ class UploadPlan:
             meta = plan.meta() | {"name": None, "key": None, "method": None}
         # A browser sends a quotation mark in a file's name as %22.
         meta["file"] = plan.file.path.name.replace("%22", '"')[:_MAX_NAME_CHARS] or None
+        meta["file_digest"] = plan.checked.digest
         meta["notes"] = _spelled(plan.table.notes) or None
         meta[STYLE_KEY] = msgspec.to_builtins(self._style) or None
         return {name: value for name, value in meta.items() if value is not None}

@@ -23,6 +23,8 @@ MODEL_CACHE: Final = "model_cache"
 """The collection of records with the cached answers of models. Each key is a hash that includes the tenant."""
 CACHED_BY_BATCH: Final = "model_cache.batches"
 """The collection that tells which batch put an answer into the cache: ``BATCH/KEY``, without a value."""
+RESPONSES: Final = "responses"
+"""The collection of the service's results for requests with an Idempotency-Key, by a hash of the request."""
 TRANSIENT_RESULTS: Final = "transient_results"
 """The collection that holds the result or the error of an online call, until its service has read it."""
 TRANSIENT_RESULT_US: Final = 60_000_000

@@ -151,7 +151,7 @@ class TimeRecord(msgspec.Struct, frozen=True, array_like=True, cache_hash=True):
 
 
 class Gap(msgspec.Struct, array_like=True):
-    """Consecutive scheduled times that were dropped. Both ends are included."""
+    """Consecutive scheduled times, usually ones that were dropped. Both ends are included."""
 
     first_us: int
     last_us: int
@@ -180,6 +180,7 @@ class TriggerState(msgspec.Struct, omit_defaults=True):
         unlisted_gaps: How many more did not fit into `gaps`.
         outages: The missed times that no backfill has started, oldest first, if the job needs every time.
         backfills: The work of failed times, and that of dropped times' backfills, until work for that time succeeds.
+        succeeded: The periods whose scheduled times have all succeeded. The one that grew last comes last.
         latest_us: The latest time that any firing was for; 0 if release 0.13.0 or an earlier one stored the state.
         stopped: Its application no longer declares it. It is then `paused` too.
         stays_paused: It was already paused when it was stopped.
@@ -212,6 +213,7 @@ class TriggerState(msgspec.Struct, omit_defaults=True):
     latest_us: int = 0
     stopped: bool = False
     stays_paused: bool = False
+    succeeded: list[Gap] = []
 
 
 class Occurrence(msgspec.Struct, frozen=True):
@@ -293,6 +295,7 @@ class TriggerView(msgspec.Struct, frozen=True):
         problems: A message for each reason why it needs attention: ``broken``, ``stuck``, ``dropped`` or ``failed``.
         history: Its last 14 scheduled times, oldest first, if you asked for them. Each has `at`, `outcome` and `work`.
         latest_for: The latest time that it has fired for. Unlike `last_for`, it does not go back after a backfill.
+        next_backfill: The first and last time of the oldest gap that must be backfilled, if you asked for `history`.
     """
 
     name: str
@@ -313,3 +316,4 @@ class TriggerView(msgspec.Struct, frozen=True):
     problems: dict[str, str] = {}
     history: list[ScheduledTime] | None = None
     latest_for: datetime | None = None
+    next_backfill: tuple[datetime, datetime] | None = None

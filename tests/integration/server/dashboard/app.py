@@ -18,6 +18,11 @@ async def second_time(name: str):
     return {"name": name, "large": 2**60 + 1}
 
 
+@scheduler.handler(max_attempts=1)
+async def always_fails(day: str = ""):
+    raise ValueError(f"no data for {day}")
+
+
 @scheduler.handler()
 async def score():
     return {"score": 7}

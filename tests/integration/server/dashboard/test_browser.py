@@ -154,7 +154,7 @@ def test_cancelled_rows_have_their_own_replay_button(served, page, key):
     shows_state(page, "cancelled")
     expect(page.get_by_role("button", name="Replay failed rows")).to_have_count(0)
     with page.expect_response(lambda response: response.url.endswith("/replay?only=cancelled")) as replay:
-        press(page, "Replay cancelled rows")
+        press(page, "Continue cancelled rows (1)")
     assert replay.value.json() == {"count": 1}
 
 
@@ -234,7 +234,10 @@ def test_a_durable_step_continues_or_starts_over_after_a_question(served, page, 
         press(page, button)
         shows_state(page, "succeeded")
         assert ok(http.get(f"/runs/{run}"))["result"] == {"pay": charges}
-    assert questions == ["The stored steps of pay will run again, with new idempotency keys. Retry?"]
+    assert [question.splitlines()[0] for question in questions] == [
+        "Retry the steps of this run that have not succeeded?",
+        "The stored steps of pay will run again, with new idempotency keys. Retry?",
+    ]
 
 
 def test_a_retry_asks_before_it_repeats_a_succeeded_step(served, page, key):
@@ -248,7 +251,8 @@ def test_a_retry_asks_before_it_repeats_a_succeeded_step(served, page, key):
     sign_in(page, key, f"#/runs/{run['id']}")
     press(page, "Retry")
     shows_state(page, "succeeded")
-    assert questions == ["These steps have succeeded, but will run again: report."]
+    (question,) = questions
+    assert question.startswith("These steps have succeeded, but will run again: report. Retry")
 
 
 @pytest.mark.regression

@@ -21,7 +21,8 @@ def states(http, tasks):
 @pytest.mark.critical
 @pytest.mark.parametrize("chinese", [False, True])
 def test_only_the_filtered_failed_tasks_are_replayed_and_refusals_have_reasons(served, page, chinese):
-    key = served.new_key(unique(), "operator")
+    tenant = unique()
+    key = served.new_key(tenant, "operator")
     http = served.client(key)
     listed = [failed_task(http), failed_task(http)]
     other_handler = failed_task(http, "order")
@@ -40,7 +41,8 @@ def test_only_the_filtered_failed_tasks_are_replayed_and_refusals_have_reasons(s
     press(page, t("Replay failed tasks"))
     dialog = page.get_by_role("dialog")
     expect(dialog.locator("dd")).to_have_text(["2", "1", "0"])
-    assert questions == [t("Failed tasks that match these filters: {0}. Replay them?", 3)]
+    question = t("Failed tasks that match these filters: {0}. Replay them?", 3)
+    assert questions == [question + "\n" + t("Tenant: {0}", f"{tenant} (3)")]
     expect(dialog.locator("td.text")).to_contain_text("它已结束" if chinese else "it has ended")
     assert not chinese or ENGLISH.findall(dialog.inner_text()) == []
     assert states(http, [*listed, other_handler, cancelled]) == ["succeeded", "succeeded", "failed", "cancelled"]
@@ -72,7 +74,8 @@ def test_a_submitter_is_not_offered_to_replay(served, page):
 
 def test_the_list_and_the_replay_say_that_they_leave_out_model_calls(served, page):
     hint = "Model calls are hidden unless you choose “Show model calls”."
-    key = served.new_key(unique(), "operator")
+    tenant = unique()
+    key = served.new_key(tenant, "operator")
     open_page(page, key, "#/tasks?state=failed")
     expect(page.locator(".empty")).to_contain_text(hint)
     failed_task(served.client(key))
@@ -80,7 +83,7 @@ def test_the_list_and_the_replay_say_that_they_leave_out_model_calls(served, pag
     page.on("dialog", lambda dialog: questions.append(dialog.message))
     press(page, "Replay failed tasks")
     expect(page.get_by_role("dialog").locator("dd")).to_have_text(["1", "0", "0"])
-    assert questions == [f"Failed tasks that match these filters: 1. Replay them?\n{hint}"]
+    assert questions == [f"Failed tasks that match these filters: 1. Replay them?\nTenant: {tenant} (1)\n{hint}"]
 
 
 def test_a_function_whose_child_was_lost_is_skipped(served, page):
@@ -101,4 +104,5 @@ def test_a_function_whose_child_was_lost_is_skipped(served, page):
     press(page, "Replay failed tasks")
     expect(page.get_by_role("dialog").locator("dd")).to_have_text(["1", "0", "0"])
     assert "may have run already: 1." in questions[0]
+    assert tasks[0] in questions[0]
     assert states(http, tasks) == ["failed", "succeeded"]

@@ -99,7 +99,7 @@ class Gaps:
 
 def backfill_remedy(name: str, cron: Cron, gaps: list[Gap]) -> str:
     """Tell the operator which commands backfill these gaps of the trigger `name`, or the start of a very long one."""
-    parts = [_first_backfill(cron, gap) for gap in gaps]
+    parts = [first_backfill(cron, gap) for gap in gaps]
     remedy = "run " + " and ".join(f"`{_command(name, cron, part)}`" for part in parts)
     if parts != gaps:
         remedy += f"; a backfill has at most {MAX_BACKFILL_TIMES:,} times, so ask doctor for the next one afterwards"
@@ -111,7 +111,7 @@ def times_of(cron: Cron, gaps: list[Gap]) -> Iterator[int]:
     return chain.from_iterable(cron.between(gap.first_us - 1, gap.last_us) for gap in gaps)
 
 
-def _first_backfill(cron: Cron, gap: Gap) -> Gap:
+def first_backfill(cron: Cron, gap: Gap) -> Gap:
     """Return as much of a gap as one backfill can have."""
     times_us = list(islice(times_of(cron, [gap]), MAX_BACKFILL_TIMES + 1))
     return gap if len(times_us) <= MAX_BACKFILL_TIMES else Gap(gap.first_us, times_us[-2])

@@ -15,7 +15,7 @@ from wsaios.kernel.workflows.run import Run, RunState
 from wsaios.kernel.workflows.trigger import DROPPED, HISTORY_LENGTH, Occurrence, TimeRecord, TriggerState, scheduled_key
 from wsaios.scheduler.core.state.task_table import TaskTable
 from wsaios.scheduler.core.state.working_set import is_finished
-from wsaios.scheduler.core.triggers.outages import keep_until_success, note_backfill
+from wsaios.scheduler.core.triggers.outages import keep_until_success, note_backfill, note_outcome
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger, TriggerRegistry
 
 
@@ -126,6 +126,8 @@ class History:
             status.failed = record if outcome == "failed" else None
             if earlier is not None:
                 self._release(trigger, earlier.work)
+        if trigger.cron is not None and _is_time_of(trigger.cron, record.at_us):
+            note_outcome(status, trigger.cron, record)
         if outcome == "failed" and _is_needed(trigger, record.at_us):
             self._change_backfills(trigger, keep_until_success, record)
         if outcome == "succeeded":
@@ -156,7 +158,11 @@ def is_scheduled(trigger: RegisteredTrigger, occurrence: Occurrence) -> bool:
 
 def _is_needed(trigger: RegisteredTrigger, at_us: int) -> bool:
     """Return whether this is a time of the trigger's schedule, and work for a later time cannot make up for it."""
-    return trigger.needs_every_time and trigger.cron is not None and trigger.cron.after(at_us - 1) == at_us
+    return trigger.needs_every_time and trigger.cron is not None and _is_time_of(trigger.cron, at_us)
+
+
+def _is_time_of(cron: Cron, at_us: int) -> bool:
+    return cron.after(at_us - 1) == at_us
 
 
 def _open_records(trigger: RegisteredTrigger) -> list[TimeRecord]:

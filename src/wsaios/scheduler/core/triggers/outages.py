@@ -13,6 +13,7 @@ from wsaios.kernel.workflows.trigger import DROPPED, Gap, TimeRecord, TriggerSta
 MAX_OUTAGES: Final = 100
 _MAX_BACKFILLS: Final = 100
 """Older unsuccessful times return to `outages`, which forgets their work."""
+_MAX_SUCCEEDED_PERIODS: Final = 100
 
 
 def note_backfill(status: TriggerState, cron: Cron, record: TimeRecord) -> None:
@@ -37,6 +38,28 @@ def keep_until_success(status: TriggerState, cron: Cron, record: TimeRecord) -> 
         outages = merged(cron, [*outages, Gap(oldest.at_us, oldest.at_us)])[-MAX_OUTAGES:]
     status.outages = outages
     status.backfills = [*others, record]
+
+
+def note_outcome(status: TriggerState, cron: Cron, record: TimeRecord) -> None:
+    """Add a scheduled time to `TriggerState.succeeded`, or remove it if its work has failed."""
+    at_us = record.at_us
+    if record.outcome == "failed":
+        status.succeeded = [rest for period in status.succeeded for rest in _without(cron, period, at_us)]
+    elif record.outcome == "succeeded":
+        next_us = cron.after(at_us) or at_us
+        touching = [
+            period
+            for period in status.succeeded
+            if period.first_us <= next_us and at_us <= (cron.after(period.last_us) or period.last_us)
+        ]
+        others = [period for period in status.succeeded if period not in touching]
+        status.succeeded = [*others, *merged(cron, [*touching, Gap(at_us, at_us)])][-_MAX_SUCCEEDED_PERIODS:]
+
+
+def has_succeeded(status: TriggerState, at_us: int) -> bool:
+    """Return whether work for a scheduled time is known to have succeeded."""
+    in_history = any(record.at_us == at_us and record.outcome == "succeeded" for record in status.history)
+    return in_history or any(period.first_us <= at_us <= period.last_us for period in status.succeeded)
 
 
 def merged(cron: Cron, gaps: Iterable[Gap]) -> list[Gap]:

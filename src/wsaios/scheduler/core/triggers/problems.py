@@ -1,13 +1,18 @@
 """Decide why a trigger needs attention. The alerts, the metrics, the dashboard and ``wsaios doctor`` all report it."""
 
 from collections.abc import Callable
+from functools import lru_cache
+from itertools import islice
 from typing import Final, NamedTuple
 
+from wsaios.definitions.triggers.cron import Cron
 from wsaios.definitions.triggers.due import due
+from wsaios.definitions.triggers.periods import MAX_BACKFILL_TIMES
 from wsaios.definitions.triggers.validate import compile_trigger
 from wsaios.kernel.errors import MissingExtra, UnknownWorkflow, WsaiosError
 from wsaios.kernel.reports.views import amount
-from wsaios.kernel.workflows.trigger import DROPPED, HISTORY_LENGTH, LATE_US, Gap, OnCron, StartWorkflow, TriggerParsers
+from wsaios.kernel.workflows.trigger import DROPPED, LATE_US, Gap, OnCron, StartWorkflow, TriggerParsers
+from wsaios.scheduler.core.triggers.gaps import first_backfill
 from wsaios.scheduler.core.triggers.outages import merged
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger
 
@@ -31,8 +36,10 @@ def problems_of(trigger: RegisteredTrigger, now_us: int) -> dict[str, str]:
         problems["broken"] = trigger.fault
     if status.skipping is not None:
         problems["stuck"] = str(status.skipping)
-    if recent := _count_recently_dropped(trigger, now_us):
-        problems["dropped"] = f"{amount(recent, 'recent time')} did not run"
+    if trigger.cron is not None and (gaps := unfilled_gaps(trigger, now_us)):
+        count = count_times(trigger.cron, gaps)
+        times = amount(min(count, MAX_BACKFILL_TIMES), "time")
+        problems["dropped"] = f"{'more than ' if count > MAX_BACKFILL_TIMES else ''}{times} must be backfilled"
     elif status.dropped_us and now_us - status.dropped_us < _RECENT_US:
         problems["dropped"] = "dropped a time in the last hour"
     if status.failed is not None:
@@ -41,7 +48,7 @@ def problems_of(trigger: RegisteredTrigger, now_us: int) -> dict[str, str]:
 
 
 def unfilled_gaps(trigger: RegisteredTrigger, now_us: int) -> list[Gap]:
-    """Return the periods that are left to backfill, oldest first. Unlike the problem ``dropped``, they do not expire.
+    """Return the periods that are left to backfill, oldest first.
 
     Times of an earlier schedule are left out, and so is the work that the problem ``failed`` names.
     """
@@ -56,6 +63,17 @@ def unfilled_gaps(trigger: RegisteredTrigger, now_us: int) -> list[Gap]:
     if missed := overdue(trigger, now_us).missed:
         gaps.append(missed)
     return merged(cron, gaps)
+
+
+def count_times(cron: Cron, gaps: list[Gap]) -> int:
+    """Count the scheduled times in the gaps. The count is exact up to `MAX_BACKFILL_TIMES`."""
+    return sum(_count_times(cron, gap.first_us, gap.last_us) for gap in gaps)
+
+
+def next_backfill(trigger: RegisteredTrigger, now_us: int) -> Gap | None:
+    """Return as much of the oldest unfilled gap as one backfill can have."""
+    gaps = unfilled_gaps(trigger, now_us)
+    return first_backfill(trigger.cron, gaps[0]) if gaps and trigger.cron is not None else None
 
 
 def overdue(trigger: RegisteredTrigger, now_us: int) -> Overdue:
@@ -93,15 +111,9 @@ def compiled_copy(
     return copy
 
 
-def _count_recently_dropped(trigger: RegisteredTrigger, now_us: int) -> int:
-    """Count the dropped times in the history of a job that needs them, and those that the next scheduler will add."""
-    cron = trigger.cron
-    if cron is None or not trigger.needs_every_time:
-        return 0
-    count = len(_dropped_in_history(trigger))
-    if missed := overdue(trigger, now_us).missed:
-        count += len(cron.latest(missed.first_us - 1, missed.last_us, HISTORY_LENGTH))
-    return min(count, HISTORY_LENGTH)
+@lru_cache(maxsize=4096)  # the alerts ask again every few seconds
+def _count_times(cron: Cron, first_us: int, last_us: int) -> int:
+    return len(list(islice(cron.between(first_us - 1, last_us), MAX_BACKFILL_TIMES + 1)))
 
 
 def _dropped_in_history(trigger: RegisteredTrigger) -> list[int]:

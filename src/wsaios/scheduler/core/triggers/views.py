@@ -1,12 +1,26 @@
 """What users see of a trigger: its status and its history."""
 
 from wsaios.kernel.reports.views import moment, moment_or_none
-from wsaios.kernel.workflows.trigger import HISTORY_LENGTH, OnTime, ScheduledTime, TimeRecord, TriggerState, TriggerView
+from wsaios.kernel.workflows.trigger import (
+    HISTORY_LENGTH,
+    Gap,
+    OnTime,
+    ScheduledTime,
+    TimeRecord,
+    TriggerState,
+    TriggerView,
+)
 from wsaios.scheduler.core.triggers.history import is_scheduled
 from wsaios.scheduler.core.triggers.registry import RegisteredTrigger
 
 
-def view(trigger: RegisteredTrigger, problems: dict[str, str], *, with_history: bool = False) -> TriggerView:
+def view(
+    trigger: RegisteredTrigger,
+    problems: dict[str, str],
+    *,
+    with_history: bool = False,
+    next_backfill: Gap | None = None,
+) -> TriggerView:
     """Return the public view of a trigger."""
     spec = trigger.spec
     status = trigger.status
@@ -29,6 +43,9 @@ def view(trigger: RegisteredTrigger, problems: dict[str, str], *, with_history: 
         problems=problems,
         history=_history_of(trigger) if with_history else None,
         latest_for=moment_or_none(_latest_us(status)),
+        next_backfill=None
+        if next_backfill is None
+        else (moment(next_backfill.first_us), moment(next_backfill.last_us)),
     )
 
 

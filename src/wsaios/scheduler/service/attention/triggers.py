@@ -2,7 +2,6 @@
 
 import shlex
 from collections.abc import Iterable, Iterator
-from itertools import islice
 from typing import Final
 
 import msgspec
@@ -22,8 +21,8 @@ from wsaios.kernel.workflows.trigger import (
     TriggerSpec,
     TriggerState,
 )
-from wsaios.scheduler.core.triggers.gaps import backfill_remedy, times_of
-from wsaios.scheduler.core.triggers.problems import compiled_copy, overdue, problems_of, unfilled_gaps
+from wsaios.scheduler.core.triggers.gaps import backfill_remedy
+from wsaios.scheduler.core.triggers.problems import compiled_copy, count_times, overdue, problems_of, unfilled_gaps
 from wsaios.scheduler.core.triggers.registry import (
     FAILED_TIMES,
     HISTORY_SNAPSHOTS,
@@ -81,7 +80,8 @@ def _items_of(trigger: RegisteredTrigger, name: str, now_us: int, *, has_schedul
         remedy = f"start a scheduler with `{START_COMMAND}`, which catches up by itself"
         yield AttentionItem("trigger_overdue", what, remedy, name)
     if trigger.cron is not None and (gaps := unfilled_gaps(trigger, now_us)):
-        yield _unfilled(trigger, name, trigger.cron, gaps, is_firing=has_scheduler and not caught_up)
+        remedy = _unfilled_remedy(trigger, name, trigger.cron, gaps, is_firing=has_scheduler and not caught_up)
+        yield AttentionItem("trigger_dropped", _needs_attention(name, problems["dropped"]), remedy, name)
     elif "dropped" in problems:
         remedy = f"`{_command('show', name)}` lists its recent times"
         yield AttentionItem("trigger_dropped", _needs_attention(name, problems["dropped"]), remedy, name)
@@ -96,18 +96,14 @@ def _needs_attention(name: str, problem: str) -> str:
     return f"the trigger {name} needs attention: {problem}"
 
 
-def _unfilled(trigger: RegisteredTrigger, name: str, cron: Cron, gaps: list[Gap], *, is_firing: bool) -> AttentionItem:
-    """Describe the times that no backfill has made up for, with commands that the trigger's queue has room for."""
-    count = len(list(islice(times_of(cron, gaps), MAX_BACKFILL_TIMES + 1)))
-    fits_in_queue = count <= MAX_BACKFILL_TIMES
-    times = amount(count, "time") if fits_in_queue else f"more than {amount(MAX_BACKFILL_TIMES, 'time')}"
+def _unfilled_remedy(trigger: RegisteredTrigger, name: str, cron: Cron, gaps: list[Gap], *, is_firing: bool) -> str:
+    """Say how to make up for the gaps, with commands that the trigger's queue has room for."""
+    fits_in_queue = count_times(cron, gaps) <= MAX_BACKFILL_TIMES
     if trigger.backfill_waiting or (trigger.status.live and trigger.status.last_role == "past"):
         remedy = f"let its backfill finish; `{_command('show', name)}` shows its progress"
     else:
         remedy = backfill_remedy(name, cron, gaps[: _MAX_COMMANDS if fits_in_queue else 1])
-    if not is_firing:
-        remedy = f"start a scheduler, and {remedy}"
-    return AttentionItem("trigger_dropped", _needs_attention(name, f"{times} must be backfilled"), remedy, name)
+    return remedy if is_firing else f"start a scheduler, and {remedy}"
 
 
 def _command(verb: str, name: str) -> str:

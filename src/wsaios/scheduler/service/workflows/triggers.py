@@ -134,7 +134,9 @@ class TriggerService:
             raise NotPossible("backfill", f"trigger {request.name!r}", "inactive in this process", "start a scheduler")
         cron = Cron(when.expression, zone_of(when.tz, self._parsers.zones))
         times_us = times_in(cron, request.first, request.last, self._clock.now_us())
-        queued_us = await self._post(lambda token: QueueBackfill(token, request.name, times_us, request.dry_run))
+        queued_us = await self._post(
+            lambda token: QueueBackfill(token, request.name, times_us, request.dry_run, request.skip_succeeded)
+        )
         return [moment(at_us) for at_us in queued_us]
 
     async def cancel_backfill(self, name: str) -> list[datetime]:

@@ -3,7 +3,7 @@ import { credential } from "./lib/api.js";
 import { h } from "./lib/dom.js";
 import { language, switchLanguage, t } from "./lib/language.js";
 import { errorText } from "./lib/messages.js";
-import { hideNotice, showError } from "./lib/notice.js";
+import { hideError, showError } from "./lib/notice.js";
 import { hasRole, loadRole } from "./lib/roles.js";
 import { loadCurrencies } from "./lib/usage.js";
 import { empty } from "./lib/widgets.js";
@@ -156,7 +156,7 @@ async function show() {
 }
 
 addEventListener("hashchange", () => {
-  hideNotice();
+  hideError();
   show();
 });
 addEventListener("wsaios:refresh", show);

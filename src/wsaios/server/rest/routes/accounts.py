@@ -14,6 +14,7 @@ from wsaios.server.access.keys import ApiKey, id_of
 from wsaios.server.rest.models import Body
 from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Name, Page, PageSize, number_in, page
 from wsaios.server.rest.routing import Call, Routes
+from wsaios.server.rest.stored_responses import REPLAYED, once
 
 routes: Final = Routes("keys, audit and usage")
 
@@ -56,15 +57,25 @@ async def get_caller(call: Call) -> Caller:
     return Caller(identity.subject, identity.tenant, identity.role.word, identity.is_global)
 
 
-@routes.add("POST", "/keys", Role.ADMIN, status=201)
+@routes.add("POST", "/keys", Role.ADMIN, status=201, idempotent=True)
 async def create_key(call: Call, body: NewKey) -> CreatedKey:
     """Create an API key."""
     tenant = call.guard.tenant_filter(body.tenant or call.identity.tenant)
-    key = await call.gateway.access.keys.create(
-        tenant, role_of(body.role), by=call.identity, name=body.name, expires_in_s=body.expires_in_s
-    )
+    key = ""
+
+    async def create() -> str:
+        nonlocal key
+        key = await call.gateway.access.keys.create(
+            tenant, role_of(body.role), by=call.identity, name=body.name, expires_in_s=body.expires_in_s
+        )
+        return id_of(key)
+
+    key_id = await once(call, body, str, create)
+    if not key:
+        reason = f"this request has already created {key_id}; it cannot be shown again, so revoke it and create another"
+        raise HTTPException(409, reason, REPLAYED)
     call.headers["Cache-Control"] = "no-store"
-    return CreatedKey(id_of(key), key)
+    return CreatedKey(key_id, key)
 
 
 @routes.add("GET", "/keys", Role.ADMIN)

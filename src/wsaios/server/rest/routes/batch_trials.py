@@ -17,13 +17,13 @@ from wsaios.kernel.tasks.task import MODEL
 from wsaios.scheduler import requests
 from wsaios.server.access.identity import Role
 from wsaios.server.rest.parameters import PAGE_SIZE, Cursor, Filter, Page, PageSize, number_in_path
+from wsaios.server.rest.routes.batch_uploads import recent_trials
 from wsaios.server.rest.routes.batches import row_cursor
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.tables.options import TableOptions
 
 routes: Final = Routes("batches")
-_SEARCHED_BATCHES: Final = 1000
-_MAX_TRIALS: Final = 20
+_LISTED_TRIALS: Final = 20
 _REPEATED: Final = (*asking_except("examples"), "id_column", "store_columns", *CHANGEABLE)
 """The options that a definition has in the form in which they are given. Its examples are encoded."""
 _DEFAULT: Final = BatchDefinition()
@@ -33,7 +33,8 @@ class Trial(msgspec.Struct):
     """A sample of a file. `prompt` is its template, or only the start of it if the rows have attachments.
 
     `form` has the fields with which an upload of the same file runs all of its rows, and reuses the trial's answers.
-    It is null for a trial that was not uploaded, or that has attachments.
+    It is null for a trial that was not uploaded, or that has attachments. That upload has `input_rows` rows, and is
+    charged to `tenant`.
     """
 
     id: str
@@ -44,6 +45,8 @@ class Trial(msgspec.Struct):
     system: str | None
     summary: BatchSummary
     form: dict[str, str | list[str]] | None
+    tenant: str
+    input_rows: int
 
 
 @routes.add("GET", "/batches/{batch_id}/summary", Role.SUBMITTER)
@@ -68,15 +71,17 @@ async def list_wrong_rows(
 
 @routes.add("GET", "/trials", Role.SUBMITTER)
 async def list_trials(
-    call: Call, digest: Annotated[str, msgspec.Meta(max_length=64)] = "", tenant: Filter = ""
+    call: Call,
+    digest: Annotated[str, msgspec.Meta(max_length=64)] = "",
+    tenant: Filter = "",
+    limit: PageSize = _LISTED_TRIALS,
 ) -> Page[Trial]:
-    """List the newest 20 samples among the last 1,000 batches, newest first.
+    """List the samples among the last 1,000 batches, newest first.
 
     `digest` restricts them to one file. A file's preview has it, and so has the `meta` of its samples.
     """
-    recent = await call.guard.ask(requests.ListBatches(_SEARCHED_BATCHES, 0, tenant, "", ["sealed"]))
-    samples = [batch for batch in recent if "input_rows" in batch.meta and digest in ("", batch.meta.get("digest"))]
-    return Page([await _trial(call, sample) for sample in samples[:_MAX_TRIALS]], None)
+    samples = await recent_trials(call, digest, tenant)
+    return Page([await _trial(call, sample) for sample in samples[:limit]], None)
 
 
 async def _trial(call: Call, batch: BatchView) -> Trial:
@@ -89,7 +94,10 @@ async def _trial(call: Call, batch: BatchView) -> Trial:
     except msgspec.ValidationError:  # it is no upload
         form = None
     label = name if isinstance(name, str) else None
-    return Trial(batch.id, batch.created_at, label, batch.handler, prompt, asked.system, summary, form)
+    input_rows = batch.meta["input_rows"]
+    return Trial(
+        batch.id, batch.created_at, label, batch.handler, prompt, asked.system, summary, form, batch.tenant, input_rows
+    )
 
 
 class _Expected(msgspec.Struct):

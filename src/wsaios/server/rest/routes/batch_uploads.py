@@ -26,6 +26,7 @@ from wsaios.kernel.errors import (
 )
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option, spell
+from wsaios.kernel.reports.views import BatchView
 from wsaios.kernel.tasks.task import Batch, BatchState, HandlerSpec
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
@@ -46,6 +47,7 @@ MAX_JSON_ROWS: Final = 100_000
 _CHUNK_ROWS: Final = 500
 _CHUNK_BYTES: Final = 1 << 20
 _MAX_FILES: Final = 100
+_SEARCHED_BATCHES: Final = 1000
 _IN_FORM: Final = {"prompt": "prompt", "system": "system", "id": "id_column"}
 """The fields of an upload's form that stand for an option."""
 _READING: Final = TableOptions.__struct_fields__
@@ -174,6 +176,8 @@ async def submit_batch(call: Call, body: NewBatch) -> AcceptedBatch:
 async def upload_batch(call: Call) -> AcceptedBatch:
     """Submit a batch with one task for each row of a file. If any row is invalid, none is accepted."""
     async with uploaded(call) as (form, given, options, rows):
+        if options.get("reuse") and form.sample is None:
+            await _refuse_beside_trial(call, rows.meta["file_digest"], given.tenant, form.handler)
         call.guard.expect_upload(rows.count, 0)
         ids = await in_thread(call, rows.ids) if rows.id_column else []
         digest = partial(_digest, form.handler, rows, ids, identity_of(given.given()) + "\0".join(form.expect))
@@ -186,6 +190,23 @@ async def upload_batch(call: Call) -> AcceptedBatch:
             while (page := await in_thread(call, next, pages, None)) is not None:
                 await call.guard.ask(requests.StoreTexts(decode(accepted.id, "batch"), [page]))
         return msgspec.structs.replace(accepted, notes=(*rows.notes, *accepted.notes))
+
+
+async def recent_trials(call: Call, digest: str, tenant: str, handler: str = "") -> list[BatchView]:
+    """Return the samples among the last 1,000 batches, newest first. An empty filter matches all."""
+    recent = await call.guard.ask(requests.ListBatches(_SEARCHED_BATCHES, 0, tenant, handler, ["sealed"]))
+    return [batch for batch in recent if "input_rows" in batch.meta and digest in ("", batch.meta.get("digest"))]
+
+
+async def _refuse_beside_trial(call: Call, digest: str, tenant: str | None, handler: str) -> None:
+    """Refuse a new full run while a trial of its file runs, because only finished answers can be reused."""
+    key = token_of(call, "batch")
+    if key and await call.guard.ask(requests.BatchFind(key)):
+        return
+    for trial in await recent_trials(call, digest, tenant or call.identity.tenant, handler):
+        if not (trial.finished or trial.paused):
+            hint = "its rows would be paid for twice, so wait until it has finished, or cancel it"
+            raise NotPossible("reuse the answers of", trial.id, "still running", hint)
 
 
 @asynccontextmanager

@@ -2,6 +2,7 @@
 
 from datetime import datetime
 from functools import partial
+from types import NoneType
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -16,6 +17,7 @@ from wsaios.server.access.identity import Role
 from wsaios.server.rest.models import Body
 from wsaios.server.rest.parameters import Filter, Name, Page, PageSize, completed, number_in_path, token_of
 from wsaios.server.rest.routing import Call, Routes
+from wsaios.server.rest.stored_responses import once
 
 routes: Final = Routes("events and triggers")
 # A trigger is named after its handler by default, and a model's handler has a slash in its name.
@@ -61,11 +63,15 @@ class NewTrigger(Body):
 
 
 class NewBackfill(Body):
-    """A period of a schedule. Both ends are included, and are ISO dates or times in the schedule's time zone."""
+    """A period of a schedule. Both ends are included, and are ISO dates or times in the schedule's time zone.
+
+    `skip_succeeded` leaves out the times whose work has already succeeded.
+    """
 
     first: Name = msgspec.field(name="from")
     last: Name = msgspec.field(name="to")
     dry_run: bool = False
+    skip_succeeded: bool = False
 
 
 class BackfillTimes(msgspec.Struct):
@@ -181,16 +187,25 @@ async def resume_trigger(call: Call, name: Name) -> TriggerView:
     return await call.guard.ask(requests.TriggerAct("resume", name))
 
 
-@routes.add("POST", f"{_TRIGGER}/fire", Role.OPERATOR)
+@routes.add("POST", f"{_TRIGGER}/fire", Role.OPERATOR, idempotent=True)
 async def fire_trigger(call: Call, name: Name) -> TriggerView:
     """Fire a trigger now, in addition to its schedule."""
-    return await call.guard.ask(requests.TriggerAct("fire", name))
+    fired: list[TriggerView] = []
+
+    async def fire() -> None:
+        fired.append(await call.guard.ask(requests.TriggerAct("fire", name)))
+
+    # The view has the trigger's arguments, so it is not stored.
+    await once(call, None, NoneType, fire)
+    return fired[0] if fired else await get_trigger(call, name)
 
 
-@routes.add("POST", f"{_TRIGGER}/backfill", Role.OPERATOR)
+@routes.add("POST", f"{_TRIGGER}/backfill", Role.OPERATOR, idempotent=True)
 async def backfill_trigger(call: Call, name: Name, body: NewBackfill) -> BackfillTimes:
     """Run a cron trigger for up to 1,000 past times, one after another."""
-    return BackfillTimes(await call.guard.ask(requests.BackfillTrigger(name, body.first, body.last, body.dry_run)))
+    request = requests.BackfillTrigger(name, body.first, body.last, body.dry_run, body.skip_succeeded)
+    backfill = partial(call.guard.ask, request)
+    return BackfillTimes(await (backfill() if body.dry_run else once(call, body, list[datetime], backfill)))
 
 
 @routes.add("POST", f"{_TRIGGER}/backfill/cancel", Role.OPERATOR)

@@ -34,7 +34,7 @@ def test_missed_nights_are_a_problem_until_they_are_backfilled(kind):
     remedy = "run `wsaios trigger backfill t --from 2023-11-15 --to 2023-11-16`"
     assert warnings(night) == [{"trigger": "t", "times": "2023-11-15, 2023-11-16", "remedy": remedy}]
     assert night.outcomes() == ["missed", "missed", "succeeded"]
-    assert night.view().problems == {"dropped": "2 recent times did not run"}
+    assert night.view().problems == {"dropped": "2 times must be backfilled"}
     night.backfill("2023-11-15", "2023-11-16")
     assert night.outcomes() == ["running", "queued", "succeeded"]
     night.finish_all()

@@ -7,11 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from tests.unit.scheduler.core.triggers.alarm import LANGUAGES
-from tests.unit.scheduler.core.triggers.nightly import DAY_US, STARTS, Nightly
+from tests.unit.scheduler.core.triggers.nightly import DAY_US, NIGHTLY, STARTS, Nightly
 from wsaios.cli.trigger.views import trigger_lines
 from wsaios.kernel.ids import decode
 from wsaios.kernel.ports.engine import Verdict
-from wsaios.kernel.ports.events import Act, Scope
+from wsaios.kernel.ports.events import Act, QueryTriggers, Scope
+from wsaios.kernel.reports.views import moment
 from wsaios.kernel.workflows.trigger import OnCron, StartTask, StartWorkflow
 from wsaios.scheduler.service.attention.triggers import stored_triggers, trigger_items
 
@@ -29,12 +30,17 @@ def periods(night):
     return re.findall(r"--from (\S+) --to (\S+)`", items(night)["trigger_dropped"].remedy)
 
 
+def suggested(night):
+    (view,) = night.ask(lambda token: QueryTriggers(token, "t", history=True))
+    return [at.isoformat() for at in view.next_backfill or ()]
+
+
 def test_missed_nights_show_in_a_process_that_fires_no_triggers():
     night = Nightly()
     night.restart(3 * DAY_US)
     night.finish_one()
     night.restart(fires=False)
-    assert night.view().problems == {"dropped": "2 recent times did not run"}
+    assert night.view().problems == {"dropped": "2 times must be backfilled"}
     remedy = "start a scheduler, and run `wsaios trigger backfill t --from 2023-11-15 --to 2023-11-16`"
     assert items(night)["trigger_dropped"].remedy == remedy
 
@@ -42,7 +48,7 @@ def test_missed_nights_show_in_a_process_that_fires_no_triggers():
 def test_nights_that_the_next_scheduler_will_miss_show_before_it_starts():
     night = Nightly()
     night.restart(4 * DAY_US, fires=False)
-    assert night.view().problems == {"dropped": "3 recent times did not run"}
+    assert night.view().problems == {"dropped": "3 times must be backfilled"}
     assert "has 1 overdue time" in items(night)["trigger_overdue"].what
     before = periods(night)
     night.restart()
@@ -79,7 +85,7 @@ def test_missed_nights_outlast_the_history():
         night.finish_one()
         night.pass_days(1)
     assert "missed" not in night.outcomes()
-    assert night.view().problems == {}
+    assert night.view().problems == {"dropped": "2 times must be backfilled"}
     assert periods(night) == [("2023-11-15", "2023-11-16")]
 
 
@@ -87,10 +93,68 @@ def test_a_long_outage_gets_a_command_that_a_backfill_accepts():
     night = Nightly(OnCron("*/5 * * * *"))
     night.restart(4 * DAY_US)
     night.finish_one()
-    assert night.view().problems == {"dropped": "13 recent times did not run"}
+    assert night.view().problems == {"dropped": "more than 1,000 times must be backfilled"}
     assert "more than 1,000 times must be backfilled" in items(night)["trigger_dropped"].what
     (period,) = periods(night)
-    assert len(night.backfill(*period)) == 1000
+    assert len(night.backfill(*period, dry_run=True)) == len(night.backfill(*suggested(night))) == 1000
+
+
+def test_the_whole_gap_is_suggested_and_is_a_problem_until_it_is_closed():
+    night = Nightly(OnCron("0 * * * *"))
+    night.restart(117 * DAY_US // 24)
+    night.finish_one()
+    assert night.view().problems == {"dropped": "116 times must be backfilled"}
+    times = [moment(at_us).isoformat() for at_us in night.backfill(*suggested(night), dry_run=True)]
+    assert len(times) == 116
+    night.backfill(times[-13], times[-1])
+    night.finish_all()
+    assert night.view().problems == {"dropped": "103 times must be backfilled"}
+    assert len(night.backfill(*suggested(night))) == 103
+    night.finish_all()
+    assert (night.view().problems, suggested(night)) == ({}, [])
+
+
+def test_a_backfill_is_a_problem_if_an_earlier_one_of_its_nights_has_failed():
+    night = Nightly()
+    night.backfill("2023-11-01", "2023-11-03")
+    night.finish_one()
+    fail_one(night)
+    night.finish_one()
+    assert night.view().problems == {"dropped": "1 time must be backfilled"}
+    assert len(night.backfill("2023-11-01", "2023-11-03", skip_succeeded=True)) == 1
+    night.finish_one()
+    assert (night.days(), night.view().problems) == ([1, 2, 3, 2], {})
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_backfill_skips_exactly_the_nights_whose_last_work_succeeded(seed):
+    random = Random(seed)
+    night = Nightly()
+    for _ in range(15):
+        night.pass_days(1)
+        night.finish_one()
+    succeeded = set(range(15, 30))
+    for day in random.choices(range(1, 30), k=30):
+        night.backfill(f"2023-11-{day:02}", f"2023-11-{day:02}")
+        if random.random() < 0.7:
+            night.finish_one()
+            succeeded.add(day)
+        else:
+            fail_one(night)
+            succeeded.discard(day)
+    night.restart()
+    left = night.backfill("2023-11-01", "2023-11-29", dry_run=True, skip_succeeded=True)
+    assert [moment(at_us).day for at_us in left] == sorted(set(range(1, 30)) - succeeded)
+
+
+def test_successes_do_not_carry_over_to_another_schedule_or_a_new_trigger():
+    night = Nightly()
+    for replace_trigger in (lambda: night.put(OnCron("0 3 * * *")), lambda: (night.act("remove"), night.put(NIGHTLY))):
+        night.backfill("2023-10-01", "2023-10-20")
+        night.finish_all()
+        replace_trigger()
+        night.restart()
+        assert len(night.backfill("2023-10-02", "2023-10-04", dry_run=True, skip_succeeded=True)) == 3
 
 
 def fail_one(night):

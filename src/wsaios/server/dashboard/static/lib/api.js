@@ -1,6 +1,8 @@
 // Call the REST API. The key travels only in the Authorization header, and lasts as long as the tab.
 import { refresh, saveFile } from "./dom.js";
+import { beginAttempt } from "./idempotency.js";
 import { t } from "./language.js";
+import { showRemark } from "./notice.js";
 
 const BASE = new URL("../api/v1", location.href).href;
 
@@ -36,16 +38,41 @@ export class ApiError extends Error {
   }
 }
 
+const noAnswer = () => Promise.reject(new ApiError(0, t("The server does not answer.")));
+
+const fetchOrFail = (url, options) => fetch(url, options).catch(noAnswer);
+
+/** Send a change with an Idempotency-Key, so that sending it again after a lost response has no second effect. */
+async function fetchOnce(url, { keepsKey, ...options }) {
+  const attempt = beginAttempt(options.method, url, options.body);
+  const response = await fetchOrFail(url, {
+    ...options,
+    headers: { "Idempotency-Key": attempt.key, ...options.headers },
+  });
+  const isReplayed = response.headers.has("Idempotent-Replayed");
+  // The connection can also break in the middle of the body.
+  const text = await response.clone().text().catch(noAnswer);
+  if (response.ok) {
+    attempt.succeeded({ keepsKey });
+    if (attempt.hasSucceeded)
+      showRemark(t("You had already started this. To start it a second time, reload the page."));
+    else if (isReplayed) showRemark(t("Your earlier attempt had worked, so nothing was repeated."));
+  } else if (attempt.isRepeated && response.status === 409 && text.includes('"idempotency_conflict"')) {
+    // The file has the same name and size as before, but other content.
+    attempt.forget();
+    return fetchOnce(url, { keepsKey, ...options });
+  } else if (isReplayed || (!attempt.isRepeated && response.status < 500)) attempt.forget();
+  return response;
+}
+
+/** Send a request, and throw an `ApiError` if it fails. With `keepsKey`, a change is not repeated even after success. */
 export async function request(path, { query = {}, key = credential.get(), headers, ...options } = {}) {
   const url = new URL(BASE + path);
   for (const [name, values] of Object.entries(query)) {
     for (const value of [values].flat()) if (value) url.searchParams.append(name, value);
   }
-  const response = await fetch(url, { ...options, headers: { ...headers, Authorization: `Bearer ${key}` } }).catch(
-    () => {
-      throw new ApiError(0, t("The server does not answer."));
-    },
-  );
+  const fetchRequest = options.method ? fetchOnce : fetchOrFail;
+  const response = await fetchRequest(url, { ...options, headers: { ...headers, Authorization: `Bearer ${key}` } });
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
   if (response.status === 401 && key === credential.get()) credential.forget();
@@ -70,18 +97,20 @@ export const get = async (path, query) => JSON.parse(await (await request(path, 
 
 export const items = async (path, query) => (await get(path, query)).items;
 
-async function send(method, path, body) {
+async function send(method, path, body, options) {
   const json = { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
-  return (await request(path, { method, ...(body instanceof FormData ? { body } : json) })).json();
+  return (await request(path, { method, ...options, ...(body instanceof FormData ? { body } : json) })).json();
 }
 
-export const post = (path, body = {}) => send("POST", path, body);
+export const post = (path, body = {}, options = {}) => send("POST", path, body, options);
 
 export const patch = (path, body) => send("PATCH", path, body);
 
 export const put = (path, body) => send("PUT", path, body);
 
-export const remove = (path) => request(path, { method: "DELETE" });
+/** Delete something, unless it is already gone, as after a lost response. */
+export const remove = (path) =>
+  request(path, { method: "DELETE" }).catch((error) => error.status === 404 || Promise.reject(error));
 
 export async function download(path, query, name) {
   saveFile(await (await request(path, { query })).blob(), name);

@@ -9,8 +9,10 @@ export async function loadRole() {
   const key = credential.get();
   if (known.key === key) return;
   const caller = await get("/me");
-  known = { key, rank: ROLES.indexOf(caller.global_admin ? "global admin" : caller.role) };
+  known = { key, tenant: caller.tenant, rank: ROLES.indexOf(caller.global_admin ? "global admin" : caller.role) };
 }
+
+export const ownTenant = () => known.tenant;
 
 /** Return whether the key has this role or a higher one. */
 export const hasRole = (role) => known.key === credential.get() && known.rank >= ROLES.indexOf(role);

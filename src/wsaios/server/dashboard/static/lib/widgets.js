@@ -100,6 +100,21 @@ export const busy = (work) => async (event) => {
   control.disabled = false;
 };
 
+/** Add to a question whose work it concerns. */
+export const withTenant = (question, tenant) => `${question}\n${t("Tenant: {0}", tenant)}`;
+
+/** Show a modal dialog, which closes with its page. Its header has the title and a button that closes it. */
+export function openDialog(title, kind, signal, ...content) {
+  const close = h("button", { onclick: () => dialog.close() }, t("Close"));
+  const header = h("header", {}, h("h2", {}, title), h("div", { class: "actions" }, close));
+  const attributes = { class: `row ${kind}`, "aria-label": title, onclose: () => dialog.remove() };
+  const dialog = h("dialog", attributes, header, content);
+  document.body.append(dialog);
+  dialog.showModal();
+  signal.addEventListener("abort", () => dialog.close());
+  return dialog;
+}
+
 /**
  * Return a button that posts to `path`, after `question` if there is one, and then draws the page again. A key without
  * `role` gets none.
@@ -111,7 +126,8 @@ export function action(label, path, { body, question, kind, role = "operator" } 
     await post(path, body);
     refresh();
   });
-  return h("button", { onclick, class: kind, "data-path": path }, label);
+  // `update` keeps a button that looks the same, so the attributes tell it when the question has changed.
+  return h("button", { onclick, class: kind, "data-path": path, "data-question": question }, label);
 }
 
 export const cancelButton = (path) =>

@@ -6,9 +6,9 @@ import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { address, pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
-import { hasRole } from "../lib/roles.js";
+import { hasRole, ownTenant } from "../lib/roles.js";
 import { cost } from "../lib/usage.js";
-import { busy, card, empty, facts, heading, itemHeading, link, note } from "../lib/widgets.js";
+import { busy, card, empty, facts, heading, itemHeading, link, note, withTenant } from "../lib/widgets.js";
 import { liveText } from "./task_text.js";
 import { chatFiles } from "./transcript/chat_files.js";
 import { turnView } from "./transcript/turns.js";
@@ -80,7 +80,8 @@ export function chatPage({ root, id, query, signal }) {
   }
 
   async function deleteChat() {
-    if (!confirm(t("Delete the chat {0} with all its messages and files? This cannot be undone.", name))) return;
+    const question = t("Delete the chat {0} with all its messages and files? This cannot be undone.", name);
+    if (!confirm(withTenant(question, tenant || ownTenant()))) return;
     await remove(path + ofTenant);
     location.hash = "#/chats";
   }

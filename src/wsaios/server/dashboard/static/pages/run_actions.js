@@ -3,7 +3,7 @@
 import { get } from "../lib/api.js";
 import { t } from "../lib/language.js";
 import { hasRole } from "../lib/roles.js";
-import { action, cancelButton, controls } from "../lib/widgets.js";
+import { action, cancelButton, controls, withTenant } from "../lib/widgets.js";
 
 const HASH_LENGTH = 12;
 
@@ -21,28 +21,25 @@ export function versionText(run, workflows) {
   return published ? `v${published.number} (${hash})` : hash;
 }
 
-function retryQuestion({ restarted, repeated = [] }) {
+function retryQuestion(run, { restarted, repeated = [] }) {
   const others = repeated.filter((step) => !restarted.includes(step));
   const sentences = [];
   if (others.length > 0) sentences.push(t("These steps have succeeded, but will run again: {0}.", others.join(", ")));
   if (restarted.length > 0) {
     const functions = restarted.join(", ");
     sentences.push(t("The stored steps of {0} will run again, with new idempotency keys. Retry?", functions));
-  }
-  return sentences.join(" ");
-}
-
-function retryButton(label, path, preview, body) {
-  return action(label, path, { body, question: retryQuestion(preview) });
+  } else sentences.push(t("Retry the steps of this run that have not succeeded?"));
+  return withTenant(sentences.join(" "), run.tenant);
 }
 
 async function retryButtons(run, latest, plainLabel, keepLabel) {
   const path = `/runs/${run.id}/retry`;
   const { plain, keep_steps } = await get(path, { latest });
+  const button = (label, preview, body) => action(label, path, { body, question: retryQuestion(run, preview) });
   const keepsMore = keep_steps?.continued.length > 0 || keep_steps?.partly_kept?.length > 0;
   return [
-    keepsMore && retryButton(keepLabel, path, keep_steps, { latest, keep_steps: true }),
-    plain && retryButton(plainLabel, path, plain, { latest }),
+    keepsMore && button(keepLabel, keep_steps, { latest, keep_steps: true }),
+    plain && button(plainLabel, plain, { latest }),
   ];
 }
 

@@ -5,7 +5,7 @@ import { field, fieldRow } from "../lib/fields.js";
 import { moment, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { errorText } from "../lib/messages.js";
-import { busy, note } from "../lib/widgets.js";
+import { busy, note, openDialog } from "../lib/widgets.js";
 import { workLink } from "./task_details.js";
 
 // Each outcome has its own symbol, so that the strip can be read without its colours.
@@ -50,65 +50,66 @@ function oldestGap(history) {
   return [history[first]?.at, last?.at];
 }
 
+export const tenantOf = (spec) => spec.start.options.tenant || spec.owner || "default";
+
 /** Ask for a period, show its times, and start the backfill once the operator has confirmed them. */
-export function backfillDialog({ name, spec, history }, path, signal) {
+export function backfillDialog({ name, spec, history, next_backfill }, path, signal) {
   const zone = spec.when.tz;
-  const [first, last] = oldestGap(history ?? []).map((at) => at && localTime(at, zone));
+  // A job that does not need every time has nothing that must be backfilled, but its strip may show a gap.
+  const [first, last] = (next_backfill ?? oldestGap(history ?? [])).map((at) => at && localTime(at, zone));
   const preview = h("div", { role: "status" });
   const submit = h("button", { class: "primary" });
   let isPreviewed = false;
 
-  function reset(message) {
+  function reset(...message) {
     isPreviewed = false;
     submit.textContent = t("Show the times");
     update(preview, message);
   }
 
-  function showTimes(times) {
+  /** List the `times` of the period. Those that are not `open` have succeeded. */
+  function showTimes(times, open) {
     if (!times.length) return reset(note(t("All of these times are already queued or running.")));
-    isPreviewed = true;
-    submit.textContent = t("Start the backfill");
-    update(
-      preview,
-      h("p", {}, t("Times to run: {0}. Any that have already run will run again.", number(times.length))),
-      h("pre", { tabindex: 0 }, times.map((at) => localTime(at, zone)).join("\n")),
+    const count = form.elements.again.checked ? times.length : open.size;
+    const line = (at) => localTime(at, zone) + (open.has(at) ? "" : ` ${SYMBOLS.succeeded} ${t("succeeded")}`);
+    reset(
+      h("p", {}, t("Times to run: {0}. Already succeeded: {1}.", number(count), number(times.length - open.size))),
+      h("p", {}, t("Tenant: {0}", tenantOf(spec))),
+      h("pre", { tabindex: 0 }, times.map(line).join("\n")),
     );
+    isPreviewed = count > 0;
+    if (isPreviewed) submit.textContent = t("Start the backfill");
   }
 
   const period = () => ({ from: form.elements.from.value.trim(), to: form.elements.to.value.trim() });
+  const backfill = async (body) => (await post(`${path}/backfill`, body)).times;
 
   async function send() {
     const asked = period();
-    const isDryRun = !isPreviewed;
-    const { times } = await post(`${path}/backfill`, { ...asked, dry_run: isDryRun });
-    if (!isDryRun) dialog.close();
+    if (isPreviewed) {
+      await backfill({ ...asked, skip_succeeded: !form.elements.again.checked });
+      return dialog.close();
+    }
+    const times = await backfill({ ...asked, dry_run: true });
+    const open = await backfill({ ...asked, dry_run: true, skip_succeeded: true });
     // The operator may have edited the period while its times were loading.
-    else if (JSON.stringify(asked) === JSON.stringify(period())) showTimes(times);
+    if (JSON.stringify(asked) === JSON.stringify(period())) showTimes(times, new Set(open));
   }
 
   const onsubmit = busy(() => send().catch((error) => reset(h("p", { class: "error" }, errorText(error)))));
   const dateField = (label, fieldName, value) =>
     field(label, "input", { name: fieldName, value, required: "", placeholder: "2026-03-05", autocomplete: "off" });
+  const again = h("input", { type: "checkbox", name: "again" });
   const form = h(
     "form",
     { onsubmit, oninput: () => reset() },
     fieldRow(dateField(t("First date"), "from", first), dateField(t("Last date"), "to", last)),
     note(t("Dates or times in {0}. Both are included.", zone)),
+    h("label", { class: "check" }, again, t("Also run the times that have succeeded")),
     preview,
     submit,
   );
-  const title = t("Backfill “{0}”", name);
-  const close = h("button", { onclick: () => dialog.close() }, t("Close"));
-  const header = h("header", {}, h("h2", {}, title), h("div", { class: "actions" }, close));
-  const dialog = h(
-    "dialog",
-    { class: "row backfill", "aria-label": title, onclose: () => dialog.remove() },
-    header,
-    form,
-  );
   reset();
-  document.body.append(dialog);
-  dialog.showModal();
+  const dialog = openDialog(t("Backfill “{0}”", name), "narrow", signal, form);
   form.elements.from.focus();
-  signal.addEventListener("abort", () => dialog.close());
 }

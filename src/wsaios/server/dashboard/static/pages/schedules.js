@@ -7,9 +7,9 @@ import { CHECKBOX, listView } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { serverText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
-import { badge, busy, empty, heading, link, note } from "../lib/widgets.js";
+import { badge, busy, empty, heading, link, note, withTenant } from "../lib/widgets.js";
 import { stateOf } from "./batches.js";
-import { backfillDialog, historyStrip, stripLegend } from "./schedule_history.js";
+import { backfillDialog, historyStrip, stripLegend, tenantOf } from "./schedule_history.js";
 import { workLink } from "./task_details.js";
 
 const STATES = ["active", "paused", "stopped", "broken", "done"];
@@ -42,7 +42,11 @@ function lastCell({ last_for, latest_for, last_started, last_work }) {
   if (!last_work) return moment(latest_for ?? last_for);
   if (latest_for && latest_for !== last_for) {
     const work = workLink(last_started, moment(last_for));
-    return [moment(latest_for), h("div", {}, detail([t("Backfill"), " ", work])), badge(stateOf(last_work))];
+    return [
+      moment(latest_for),
+      h("div", {}, detail([t("Last backfilled time"), " ", work])),
+      badge(stateOf(last_work)),
+    ];
   }
   return [workLink(last_started, moment(last_for)), h("div", {}, badge(stateOf(last_work)))];
 }
@@ -56,7 +60,7 @@ const historyCell = ({ history, problems }) => [
 /** Fire a trigger. The API counts a firing that starts nothing as skipped, and reports no error. */
 async function runNow({ name, spec }, path) {
   const question = isTimed(spec) ? t("Run “{0}” now?", name) : t("Run “{0}” now, without the data of an event?", name);
-  if (!confirm(question)) return;
+  if (!confirm(withTenant(question, tenantOf(spec)))) return;
   const before = await get(path);
   const after = await post(`${path}/fire`);
   if (after.fired > before.fired || after.skipped === before.skipped) return;

@@ -6,30 +6,48 @@ import { t } from "../lib/language.js";
 import { sleep } from "../lib/live.js";
 import { errorText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
-import { busy, facts, link, table } from "../lib/widgets.js";
+import { busy, facts, link, table, withTenant } from "../lib/widgets.js";
 
 // A cancelled task can be replayed too, but someone has stopped it on purpose.
 const FAILED_STATES = ["failed", "lost"];
 const PAGE_SIZE = 1000;
 const MAX_TASKS = 10_000;
+const MAX_NAMED = 10;
+
+const isSafe = (task) => task.state === "failed" && !task.has_lost_child;
+
+/** Join the first of these names, and say how many others there are. */
+function firstOf(names) {
+  const listed = names.slice(0, MAX_NAMED).join(", ");
+  return names.length > MAX_NAMED ? t("{0} and {1} more", listed, number(names.length - MAX_NAMED)) : listed;
+}
 
 /** Say that a replay leaves out so many tasks that are lost, or functions that have called a lost one. */
 export const lostNote = (count) =>
   t("Lost tasks are skipped, because they may have run already: {0}. Replay each from its own page.", number(count));
 
-/** Return the ids of the matching failed tasks but steps, oldest first, whether there may be more, and how many are lost. */
+/** Return the question before one task is replayed. */
+export function replayQuestion(task) {
+  const mayHaveRun = task.state === "lost" || task.has_lost_child;
+  const warning = mayHaveRun ? `${t("Its lost work may have run already, and would then run twice.")} ` : "";
+  return withTenant(warning + t("Replay this task?"), task.tenant);
+}
+
+/** Return the matching failed tasks but steps, oldest first, their tenants, whether more may match, and the lost ones. */
 async function matchingTasks(filters) {
   const ids = [];
-  let lost = 0;
+  const lost = [];
+  const tenants = new Map();
   let cursor = null;
   do {
     const page = await get("/tasks", { ...filters, is_step: "false", order: "oldest", cursor, limit: PAGE_SIZE });
-    const failed = page.items.filter((task) => task.state === "failed" && !task.has_lost_child);
+    const failed = page.items.filter(isSafe);
     ids.push(...failed.map((task) => task.id));
-    lost += page.items.length - failed.length;
+    for (const { tenant } of failed) tenants.set(tenant, (tenants.get(tenant) ?? 0) + 1);
+    lost.push(...page.items.filter((task) => !isSafe(task)).map((task) => task.id));
     cursor = page.next;
   } while (cursor && ids.length < MAX_TASKS);
-  return { ids, hasMore: Boolean(cursor), lost };
+  return { ids, tenants, hasMore: Boolean(cursor), lost };
 }
 
 /** Replay a task, and return the error if that fails. At the key's request limit, wait and try again. */
@@ -102,14 +120,16 @@ export function replayButton(filters, hint, signal) {
   const state = FAILED_STATES.filter((name) => !filters.state || filters.state.includes(name));
   if (!hasRole("operator") || !state.includes("failed")) return null;
   const onclick = busy(async () => {
-    const { ids, hasMore, lost } = await matchingTasks({ ...filters, state });
-    const withHint = (words) => [words, lost > 0 && lostNote(lost), hint].filter(Boolean).join("\n");
+    const { ids, tenants, hasMore, lost } = await matchingTasks({ ...filters, state });
+    const withHint = (words) =>
+      [words, lost.length > 0 && lostNote(lost.length), firstOf(lost), hint].filter(Boolean).join("\n");
     if (signal.aborted) return;
     if (!ids.length) throw new Error(withHint(t("No failed task matches these filters.")));
     const question = hasMore
       ? t("Replay the oldest {0} of the failed tasks that match these filters?", number(ids.length))
       : t("Failed tasks that match these filters: {0}. Replay them?", number(ids.length));
-    if (confirm(withHint(question))) await replayAll(ids, signal);
+    const owners = firstOf([...tenants].map(([tenant, count]) => `${tenant} (${number(count)})`));
+    if (confirm(withHint(withTenant(question, owners)))) await replayAll(ids, signal);
   });
   return h("button", { onclick }, t("Replay failed tasks"));
 }

@@ -29,7 +29,7 @@ import { hasParts } from "./batch/parts.js";
 import { chatLink } from "./chats.js";
 import { cleanUpList } from "./clean_ups.js";
 import { argumentsCard, cleanUpCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
-import { replayButton } from "./task_replay.js";
+import { replayButton, replayQuestion } from "./task_replay.js";
 import { liveText } from "./task_text.js";
 import { transcriptCard } from "./transcript/card.js";
 
@@ -195,7 +195,7 @@ export function taskPage({ root, id, signal }) {
     ]);
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at
-      ? task.replayable && action(t("Replay"), `${path}/replay`)
+      ? task.replayable && action(t("Replay"), `${path}/replay`, { question: replayQuestion(task) })
       : controls(path, task.state === "paused");
     if (!root.childElementCount)
       root.append(top, transcript.notice, approvals.element, live.element, outcome, transcript.element, rest);

@@ -6,6 +6,7 @@ import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { errorText } from "../lib/messages.js";
 import { conversation } from "../lib/prompts.js";
+import { ownTenant } from "../lib/roles.js";
 import { currencyOf } from "../lib/usage.js";
 import { busy, card, empty, heading, note } from "../lib/widgets.js";
 import { capsIn, costLabel } from "./batch/caps.js";
@@ -20,7 +21,7 @@ import {
   resetFileOptions,
   revealFileOptions,
 } from "./batch/file.js";
-import { fullRunOf, steps, uploadOf } from "./batch/form.js";
+import { fullRunOf, fullRunQuestion, steps, uploadOf } from "./batch/form.js";
 import { sampleSize, trialBoard } from "./batch/trial.js";
 import { offerWays, showEstimate, wayOptions } from "./batch/ways.js";
 import { noModels } from "./resources.js";
@@ -52,9 +53,9 @@ const ESTIMATED_FIELDS = [
 const reuseIn = ({ elements: { reuse } }) => (reuse.disabled ? {} : { reuse: reuse.checked || null });
 
 /** Post an upload. If the server refuses it, unfold the options that it asks for, and say so in the form's words. */
-async function postUpload(form, path, body) {
+async function postUpload(form, path, body, options) {
   try {
-    return await post(path, body);
+    return await post(path, body, options);
   } catch (error) {
     revealFileOptions(form, error);
     if (error.options?.includes("literal_braces")) form.elements.literal_braces.closest("details").open = true;
@@ -69,12 +70,18 @@ const firstPrompts = ({ first, notes, preview }) => [
   notes.filter((each) => !preview.notes.includes(each)).map((words) => note(noteOnFile(words))),
 ];
 
+function showCharge(form, estimate) {
+  const rows = estimate && t("Rows to run: {0}.", number(estimate.rows));
+  form.querySelector("#charge").textContent = [rows, t("Tenant: {0}", ownTenant())].filter(Boolean).join(" ");
+}
+
 /** Keep the first prompts in `panel`, the first rows in `rows`, and the form's costs in line with its fields. */
 function livePreview(form, panel, rows, signal) {
   let [version, timer, estimate] = [0, null, null];
   function show(found, ...content) {
     estimate = found;
     showEstimate(form, found);
+    showCharge(form, found);
     panel.removeAttribute("aria-busy");
     update(panel, content);
   }
@@ -105,6 +112,7 @@ function livePreview(form, panel, rows, signal) {
     }
     estimate = null;
     showEstimate(form, null);
+    showCharge(form, null);
     panel.setAttribute("aria-busy", "true");
     timer = setTimeout(() => signal.aborted || load(), TYPING_MS);
   }
@@ -141,12 +149,15 @@ export async function uploadPage({ root, query, signal }) {
   async function run(uploadWith) {
     const data = new FormData(form);
     const body = await uploadWith({ ...options(data, nameOf(data)), ...wayOptions(data), on_stop: "pause" });
-    location.hash = `#/batches/${(await postUpload(form, "/batches/upload", body)).id}`;
+    // The form is still filled in after Back.
+    const { id } = await postUpload(form, "/batches/upload", body, { keepsKey: true });
+    location.hash = `#/batches/${id}`;
   }
   const onsubmit = busy(() => run((chosen) => uploadOf(form, chosen)));
   // A batch that starts before a trial has ended would pay for the trial's rows again.
   const trials = trialBoard(signal, {
-    runAll: async (trial) => form.reportValidity() && run((chosen) => fullRunOf(form, trial, chosen)),
+    runAll: async (trial) =>
+      form.reportValidity() && confirm(fullRunQuestion(form, trial)) && run((chosen) => fullRunOf(form, trial, chosen)),
     onRunning: (isRunning) => (start.disabled = tryButton.disabled = isRunning),
   });
   const tryRows = busy(async () => {
@@ -168,7 +179,7 @@ export async function uploadPage({ root, query, signal }) {
     { class: "new-batch", onsubmit, onkeydown },
     h("div", { class: "steps" }, h("div", {}, steps(models, query.get("model"))), card(t("First prompts"), prompts)),
     trials.element,
-    h("footer", {}, tryButton, start),
+    h("footer", {}, h("p", { id: "charge", class: "note" }), tryButton, start),
   );
   const rows = filePreview(form, trials.choose);
   const preview = livePreview(form, prompts, rows, signal);

@@ -161,22 +161,17 @@ function showWrongValues(fields, error) {
   return wrongValues.length > 0 && wrongValues.every(({ pointer }) => fieldsByPointer.has(pointer));
 }
 
-// A page that is served without TLS has no crypto.randomUUID.
-const newIdempotencyKey = () => `dashboard-${crypto.getRandomValues(new BigUint64Array(2)).join("-")}`;
-
 /** Return the form. A stored definition has its keys sorted, so `order` has the inputs as they were declared. */
 export function startForm(workflow, definition, order) {
   const names = new Set([...order, ...Object.keys(definition.input ?? {})]);
   const fields = [...names].map((name) => inputField(name, definition.input[name]));
   const budget = budgetField();
-  // Until the form is edited, sending it again finds the same run.
-  let idempotencyKey = newIdempotencyKey();
   const firstWrongField = () => form.querySelector('[aria-invalid="true"]');
 
   async function start(members) {
     const maxCost = form.elements.max_cost.value ? Number(form.elements.max_cost.value) : null;
     const body = `{"workflow": ${JSON.stringify(workflow)}, "max_cost": ${maxCost}, "input": {${members.join(", ")}}}`;
-    const headers = { "Content-Type": "application/json", "Idempotency-Key": idempotencyKey };
+    const headers = { "Content-Type": "application/json" };
     const run = await (await request("/runs", { method: "POST", headers, body })).json();
     location.hash = `#/runs/${run.id}`;
   }
@@ -193,7 +188,7 @@ export function startForm(workflow, definition, order) {
   });
   const form = h(
     "form",
-    { class: "start-run", onsubmit, oninput: () => (idempotencyKey = newIdempotencyKey()) },
+    { class: "start-run", onsubmit },
     fields.map((input) => input.element),
     budget.element,
     h("button", { class: "primary" }, t("Start")),

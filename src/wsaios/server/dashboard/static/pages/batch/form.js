@@ -1,8 +1,9 @@
 // The fields of a new batch, and the upload that they make.
 import { h } from "../../lib/dom.js";
 import { field, fieldRow, numbersIn } from "../../lib/fields.js";
+import { number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
-import { folded } from "../../lib/widgets.js";
+import { folded, withTenant } from "../../lib/widgets.js";
 import { zip } from "../../lib/zip.js";
 import { costField, tokenField } from "./caps.js";
 import { expectedColumns } from "./expected.js";
@@ -206,6 +207,25 @@ export async function uploadOf(form, options) {
   return body;
 }
 
+/** Return the form's limit on the tokens of an answer, if it has one that `trial` did not have. */
+function newMaxTokens(form, trial) {
+  const { max_tokens } = numbersIn(new FormData(form), "max_tokens");
+  return max_tokens === JSON.parse(trial.form.options).params?.max_tokens ? undefined : max_tokens;
+}
+
+/** Return the question that says what `fullRunOf` will run, and who pays. */
+export function fullRunQuestion(form, trial) {
+  const maxTokens = newMaxTokens(form, trial);
+  const sentences = [
+    t("Rows to run: {0}.", number(trial.input_rows)),
+    t("They use the model, prompt and parameters of this trial, and the caps that the form has now."),
+    maxTokens &&
+      t("The limit of {0} tokens per answer is new, so the trial's rows are paid for again.", number(maxTokens)),
+    t("Run them now?"),
+  ];
+  return withTenant(sentences.filter(Boolean).join(" "), trial.tenant);
+}
+
 /** Return the upload that runs all rows of the form's file as `trial` ran its sample, with these further options. */
 export async function fullRunOf(form, trial, options) {
   await checkFiles(form);
@@ -216,6 +236,8 @@ export async function fullRunOf(form, trial, options) {
   if (form.elements.literal_braces.checked) body.set("literal_braces", "true");
   // The caps are those that the form has now, and not the trial's.
   const asked = { ...JSON.parse(trial.form.options), max_cost: undefined, token_budget: undefined };
+  const maxTokens = newMaxTokens(form, trial);
+  if (maxTokens) asked.params = { ...asked.params, max_tokens: maxTokens };
   body.set("options", JSON.stringify({ ...asked, ...options }));
   return body;
 }

@@ -5,6 +5,7 @@ import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { followUntilFinished } from "../../lib/live.js";
 import { showError } from "../../lib/notice.js";
+import { ownTenant } from "../../lib/roles.js";
 import { unsuccessful } from "../../lib/samples.js";
 import { cost } from "../../lib/usage.js";
 import { badge, busy, card, empty, facts, link, note, table } from "../../lib/widgets.js";
@@ -109,6 +110,7 @@ function comparison(form, trials, shown, { show, runAll }) {
   return card(
     t("Trials of this file"),
     table(trials, [
+      ...(trials.some(({ tenant }) => tenant !== ownTenant()) ? [[t("Tenant"), ({ tenant }) => tenant]] : []),
       [t("Model"), modelOf],
       [t("Prompt template"), prompt, "value"],
       ...fileOptionsColumns(form, trials),
