@@ -24,6 +24,11 @@ async def always_fails(day: str = ""):
 
 
 @scheduler.handler()
+async def answer_late(context, chat: str):
+    await context.wait_for("answer")
+
+
+@scheduler.handler()
 async def score():
     return {"score": 7}
 

@@ -98,7 +98,7 @@ def test_paused_times_are_in_the_history_but_are_no_problem():
 
 
 @pytest.mark.parametrize("kind", STARTS)
-def test_a_failure_is_a_problem_until_a_later_time_succeeds(kind):
+def test_a_failure_becomes_a_time_to_backfill_when_a_later_time_succeeds(kind):
     night = Nightly(start=STARTS[kind])
     night.pass_days(1)
     night.end(Verdict.FAILED)
@@ -109,7 +109,7 @@ def test_a_failure_is_a_problem_until_a_later_time_succeeds(kind):
     assert night.view().problems == {"failed": f"its latest work failed: {failed}"}
     night.pass_days(1)
     night.finish_one()
-    assert night.view().problems == {}
+    assert night.view().problems == {"dropped": "1 time must be backfilled"}
     assert night.outcomes() == ["succeeded", "failed", "succeeded"]
 
 

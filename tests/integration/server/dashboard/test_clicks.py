@@ -1,0 +1,279 @@
+"""Buttons that spend, repeat or delete: each says what it affects, and does that once."""
+
+import json
+from threading import Event
+
+import pytest
+
+from tests.acceptance.model_service import error
+from tests.acceptance.two_models import answer, asked, number_in
+from tests.integration.server.dashboard.pages import ENGLISH, expect, open_form, open_page, press, shows_state
+from tests.integration.server.service.helpers import finished, ok, problem, submit, unique
+from tests.polling import until
+from tests.servers.wsaios_serve import ADMIN_KEY
+
+pytestmark = pytest.mark.slow
+LANGUAGES = pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+
+
+@pytest.fixture
+def tenant(provider):
+    provider.reset()
+    provider.script = answer
+    return unique()
+
+
+@pytest.fixture
+def key(served, tenant):
+    return served.new_key(tenant, "operator")
+
+
+@pytest.fixture
+def http(served, key):
+    return served.client(key)
+
+
+@pytest.fixture
+def table(tmp_path):
+    path = tmp_path / "in.csv"
+    path.write_text("prompt\n" + "".join(f"{unique()} row {number}\n" for number in range(1, 7)))
+    return path
+
+
+@pytest.fixture
+def questions(page):
+    messages = []
+    page.on("dialog", lambda dialog: messages.append(dialog.message))
+    return messages
+
+
+def upload(http, table, headers=None, **fields):
+    form = {"handler": "model/big", "options": json.dumps({"reuse": True}), **fields}
+    return http.post("/batches/upload", data=form, files={"file": ("in.csv", table.read_bytes())}, headers=headers)
+
+
+def finished_upload(http, table, **fields):
+    return finished(http, f"/batches/{ok(upload(http, table, **fields), 201)['id']}")["id"]
+
+
+def choose(page, table, t=str):
+    page.get_by_label(t("Model"), exact=True).select_option("model/big")
+    page.get_by_label(t("File"), exact=True).set_input_files(table)
+
+
+def lose_response(page, pattern):
+    page.route(pattern, lambda route: route.fetch() and route.abort(), times=1)
+
+
+def assert_fits(page, chinese):
+    dialog = page.get_by_role("dialog")
+    assert not dialog.evaluate("dialog => dialog.scrollWidth > dialog.clientWidth")
+    assert not chinese or ENGLISH.findall(dialog.inner_text()) == []
+
+
+def test_failed_and_cancelled_rows_are_counted_and_run_apart(page, key, http, tenant, provider, questions):
+    provider.script = lambda request: error(400, "Invalid prompt") if number_in(request) == 1 else answer(request)
+    rows = [{"prompt": f"row {number}"} for number in range(1, 41)]
+    batch = {"handler": "model/big", "rows": rows, "token_budget": 10}
+    path = f"/batches/{ok(http.post('/batches', json=batch), 201)['id']}"
+    until(lambda: (state := ok(http.get(path)))["paused"] and state["ended"].get("failed"))
+    ok(http.post(f"{path}/cancel"))
+    cancelled = finished(http, path)["ended"]["cancelled"]
+    ok(http.patch(path, json={"token_budget": 10_000}))
+    provider.reset()
+    open_page(page, key, f"#{path}")
+    with page.expect_response("**/replay?*"):
+        press(page, "Replay failed rows")
+    assert finished(http, path)["ended"]["cancelled"] == cancelled
+    assert asked(provider, "big") == {1: 1}
+    press(page, f"Continue cancelled rows ({cancelled})")
+    shows_state(page, "succeeded")
+    assert questions == [f"Rows to run: {count}. Run them now?\nTenant: {tenant}" for count in (1, cancelled)]
+
+
+def test_a_file_is_bought_once_after_a_lost_response_a_reload_and_back(page, key, http, tenant, table, provider):
+    open_form(page, key)
+    choose(page, table)
+    expect(page.locator("#charge")).to_have_text(f"Rows to run: 6. Tenant: {tenant}")
+    lose_response(page, "**/batches/upload")
+    press(page, "Start batch")
+    expect(page.get_by_role("alert")).to_have_text("The server does not answer.")
+    page.reload()
+    choose(page, table)
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    page.go_back()
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    expect(page.get_by_role("alert")).to_contain_text("You had already started this.")
+    assert (len(ok(http.get("/batches"))["items"]), len(provider.requests)) == (1, 6)
+
+    page.go_back()
+    table.write_text(table.read_text().replace("row", "ROW"))
+    page.get_by_label("File", exact=True).set_input_files([])
+    choose(page, table)
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    assert (len(ok(http.get("/batches"))["items"]), len(provider.requests)) == (2, 12)
+
+
+def test_a_repeated_replay_says_that_it_did_nothing_and_the_next_one_runs(page, key, http, tenant, questions):
+    task = submit(http, "always_fails")
+
+    def failures():
+        finished(http, f"/tasks/{task}")
+        return [entry["state"] for entry in ok(http.get(f"/tasks/{task}/history"))["items"]].count("failed")
+
+    assert failures() == 1
+    open_page(page, key, f"#/tasks/{task}")
+    lose_response(page, "**/replay")
+    press(page, "Replay")
+    expect(page.get_by_role("alert")).to_have_text("The server does not answer.")
+    assert failures() == 2
+    press(page, "Replay")
+    expect(page.get_by_role("alert")).to_contain_text("nothing was repeated")
+    assert failures() == 2
+    with page.expect_response("**/replay"):
+        press(page, "Replay")
+    assert failures() == 3
+    assert set(questions) == {f"Replay this task?\nTenant: {tenant}"}
+
+
+def test_a_full_run_is_refused_while_a_trial_of_its_file_runs(served, page, key, http, table, provider):
+    finished_upload(http, table, sample=2)
+    may_answer = Event()
+    provider.script = lambda request: may_answer.wait(50) and answer(request)
+    larger = ok(upload(http, table, sample=5), 201)["id"]
+    try:
+        assert larger in problem(upload(http, table), 409)["detail"]
+        t = open_form(page, key, chinese=True)
+        choose(page, table, t)
+        page.locator("#trials tbody tr").last.get_by_role("button", name=t("Run on all rows")).click()
+        expect(page.get_by_role("alert")).to_contain_text(f"无法复用 {larger} 的回答")
+        assert ENGLISH.findall(page.get_by_role("alert").inner_text()) == []
+    finally:
+        may_answer.set()
+    finished(http, f"/batches/{larger}")
+    finished_upload(http, table)
+    assert asked(provider, "big") == dict.fromkeys(range(1, 7), 1)
+
+
+def test_a_running_trial_refuses_no_other_work_and_no_repeated_request(served, http, table, tmp_path):
+    same_key = {"Idempotency-Key": "full"}
+    full = ok(upload(http, table, same_key), 201)["id"]
+    trial = ok(upload(http, table, sample=2, options=json.dumps({"delay_s": 3600})), 201)["id"]
+    assert ok(upload(http, table, same_key), 201)["id"] == full
+    (tmp_path / "other.csv").write_text("prompt\nrow 1\n")
+    finished_upload(http, tmp_path / "other.csv")
+    finished_upload(http, table, handler="model/small")
+    finished_upload(http, table, options="{}")
+    finished_upload(http, table, sample=3)
+    finished_upload(served.http, table)
+    problem(upload(http, table), 409)
+    ok(http.post(f"/batches/{trial}/pause"))
+    finished_upload(http, table)
+
+
+def test_a_global_admin_is_told_whose_trial_is_run(page, http, tenant, table, questions):
+    finished_upload(http, table, sample=2)
+    open_form(page, ADMIN_KEY)
+    choose(page, table)
+    expect(page.locator("#trials td[data-label=Tenant]")).to_have_text(tenant)
+    expect(page.get_by_role("button", name="Run on all rows")).to_be_visible()
+    assert not page.locator("#trials .scroll").evaluate("table => table.scrollWidth > table.clientWidth")
+    press(page, "Run on all rows")
+    shows_state(page, "succeeded")
+    (question,) = questions
+    assert question.startswith("Rows to run: 6.")
+    assert question.endswith(f"Tenant: {tenant}")
+
+
+def test_a_limit_on_tokens_that_is_set_after_a_trial_applies(page, key, http, table, provider, questions):
+    finished_upload(http, table, sample=2)
+    provider.requests.clear()
+    open_form(page, key)
+    choose(page, table)
+    page.get_by_text("Token limits and reuse").click()
+    page.get_by_label("Most tokens per answer").fill("77")
+    press(page, "Run on all rows")
+    shows_state(page, "succeeded")
+    limits = [
+        request.body.get("max_tokens", request.body.get("max_completion_tokens")) for request in provider.requests
+    ]
+    assert limits == [77] * 6
+    assert "The limit of 77 tokens per answer is new" in questions[0]
+
+
+@LANGUAGES
+def test_deleting_a_batch_offers_to_delete_its_trials(served, page, key, http, table, chinese):
+    foreign = finished_upload(served.http, table, sample=2)
+    trial = finished_upload(http, table, sample=2)
+    first, second = finished_upload(http, table), finished_upload(http, table)
+    t = open_page(page, key, "#/batches", chinese=chinese)
+    for batch, with_trials, left in [(first, False, [second, trial]), (second, True, [])]:
+        page.goto(f"#/batches/{batch}?view=details")
+        press(page, t("Delete"))
+        expect(
+            page.get_by_label(t("Also delete the trials of this file (trials: {0}, rows: {1})", 1, 2))
+        ).to_be_visible()
+        assert_fits(page, chinese)
+        for pressed in ["Tab", *(["Space"] if with_trials else []), "Tab", "Enter"]:
+            page.keyboard.press(pressed)
+        expect(page.get_by_role("heading", level=1)).to_have_text(t("Batches"))
+        assert [listed["id"] for listed in ok(http.get("/batches"))["items"]] == left
+    ok(served.http.get(f"/batches/{foreign}"))
+
+
+@LANGUAGES
+def test_a_backfill_marks_and_skips_the_times_that_have_succeeded(page, key, http, chinese):
+    start = {"start": "task", "handler": "price", "arguments": {"order": "${trigger.date}"}}
+    ok(http.put("/triggers/night", json={"when": {"on": "cron", "expression": "0 2 * 3 *"}, "start": start}))
+
+    def fired():
+        until(lambda: not ok(http.get("/triggers/night"))["running"])
+        return ok(http.get("/triggers/night"))["fired"]
+
+    def backfill(last):
+        ok(http.post("/triggers/night/backfill", json={"from": "2024-03-01", "to": last}))
+        return fired()
+
+    def preview(count, succeeded):
+        page.get_by_label(t("First date")).fill("2024-03-01")
+        page.get_by_label(t("Last date")).fill("2024-03-03")
+        page.keyboard.press("Enter")
+        expect(page.get_by_role("dialog")).to_contain_text(
+            t("Times to run: {0}. Already succeeded: {1}.", count, succeeded)
+        )
+
+    assert backfill("2024-03-01") == 1
+    t = open_page(page, key, "#/schedules", chinese=chinese)
+    press(page, t("Backfill"))
+    preview(2, 1)
+    expect(page.locator("dialog pre")).to_contain_text(f"03-01 02:00:00 ✓ {t('succeeded')} 2024-03-02 02:00:00 2024")
+    assert_fits(page, chinese)
+    # Another operator is faster. Without the parameter, the route still runs every time.
+    assert backfill("2024-03-02") == 3
+    press(page, t("Start the backfill"))
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    assert fired() == 4
+
+    press(page, t("Backfill"))
+    preview(0, 3)
+    expect(page.get_by_role("button", name=t("Start the backfill"))).to_have_count(0)
+    page.get_by_label(t("Also run the times that have succeeded")).check()
+    preview(3, 3)
+    press(page, t("Start the backfill"))
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    assert fired() == 7
+
+
+def test_the_dialog_suggests_a_gap_that_the_strip_no_longer_shows(page, key, http):
+    start = {"start": "task", "handler": "always_fails", "arguments": {"day": "${trigger.date}"}}
+    ok(http.put("/triggers/night", json={"when": {"on": "cron", "expression": "0 2 * 3 *"}, "start": start}))
+    ok(http.post("/triggers/night/backfill", json={"from": "2024-03-01", "to": "2024-03-20"}))
+    until(lambda: not ok(http.get("/triggers/night"))["running"])
+    open_page(page, key, "#/schedules?attention=true")
+    expect(page.locator("tbody")).to_contain_text("19 times must be backfilled")
+    press(page, "Backfill")
+    expect(page.get_by_label("First date")).to_have_value("2024-03-01 02:00:00")
+    expect(page.get_by_label("Last date")).to_have_value("2024-03-19 02:00:00")
