@@ -122,7 +122,7 @@ def test_a_repeated_replay_says_that_it_did_nothing_and_the_next_one_runs(page, 
 
     def failures():
         finished(http, f"/tasks/{task}")
-        return [entry["state"] for entry in ok(http.get(f"/tasks/{task}/history"))["items"]].count("failed")
+        return [entry["to_state"] for entry in ok(http.get(f"/tasks/{task}/history"))["items"]].count("failed")
 
     assert failures() == 1
     open_page(page, key, f"#/tasks/{task}")
@@ -200,8 +200,8 @@ def test_a_limit_on_tokens_that_is_set_after_a_trial_applies(page, key, http, ta
     limits = [
         request.body.get("max_tokens", request.body.get("max_completion_tokens")) for request in provider.requests
     ]
-    assert limits == [77] * 6
-    assert "The limit of 77 tokens per answer is new" in questions[0]
+    assert limits == [77] * 4
+    assert "The new limit of 77 tokens per answer applies" in questions[0]
 
 
 @LANGUAGES

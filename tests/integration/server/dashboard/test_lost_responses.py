@@ -22,6 +22,7 @@ CALL = re.compile(
 METHODS = {"put": "PUT", "patch": "PATCH", "remove": "DELETE"}
 # These only pass on the path of their caller, or change nothing.
 NO_CHANGES = {
+    "DELETE in api.js",
     "POST in widgets.js",
     "POST in upload.js",
     "POST /batches/preview/upload",
@@ -83,7 +84,7 @@ def count(http, path):
 
 
 def history(http, task):
-    return [entry["state"] for entry in read(http, f"/tasks/{task}/history")["items"]]
+    return [entry["to_state"] for entry in read(http, f"/tasks/{task}/history")["items"]]
 
 
 def after_end(http, path, observe):
@@ -138,7 +139,7 @@ def control_trigger(http, verb):
 
 @sent_by("POST */pause", "POST */resume")
 def control_goal(http, verb):
-    goal = {"intent": unique(), "metric": "result.score", "strategies": [{"actions": ["score"]}], "cadence_s": 3600}
+    goal = {"desc": unique(), "metric": "result.score", "strategies": [{"actions": ["score"]}], "cadence_s": 3600}
     path = f"/goals/{ok(http.post('/goals', json=goal), 201)['id']}"
     return switch(http, path, verb, lambda: read(http, path)["state"] == "paused")
 
@@ -178,6 +179,12 @@ def upload(http, _):
 def raise_cap(http, _):
     path = new_batch(http, "score", delay_s=3600)
     return Change(path, lambda: read(http, path)["definition"], {"token_budget": 100})
+
+
+@sent_by("PATCH /runs/*")
+def raise_cap_of_run(http, _):
+    path = new_run(http, waiting_workflow(unique()))
+    return Change(path, lambda: read(http, path)["max_cost"], {"max_cost": 5})
 
 
 @sent_by("DELETE /batches/*")
@@ -247,15 +254,15 @@ def revoke_key(http, _):
 
 @sent_by("PATCH /limits")
 def set_limit(http, _):
-    limit = {"scope": "handler", "name": "price", "concurrency": 7}
-    return Change("/limits", partial(count, http, "/limits"), {"limits": [limit]})
+    limit = {"on": "handler:price", "running": {"tasks": 7}}
+    return Change("/limits", partial(read, http, "/limits"), {"limits": [limit]})
 
 
 @sent_by("PUT in budgets.js", "DELETE in budgets.js")
 def set_budget(http, _):
-    path = f"/tenants/{unique()}/quota"
+    path = f"/quotas/{unique()}"
     ok(http.put(path, json={"cost": 1}))
-    return Change(path, lambda: http.get(path).text, {"cost": 2})
+    return Change(path, lambda: read(http, path)["cost"], {"cost": 2})
 
 
 def assert_one_effect(page, method, change):

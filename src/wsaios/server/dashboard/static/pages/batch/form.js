@@ -220,7 +220,10 @@ export function fullRunQuestion(form, trial) {
     t("Rows to run: {0}.", number(trial.input_rows)),
     t("They use the model, prompt and parameters of this trial, and the caps that the form has now."),
     maxTokens &&
-      t("The limit of {0} tokens per answer is new, so the trial's rows are paid for again.", number(maxTokens)),
+      t(
+        "The new limit of {0} tokens per answer applies. The trial's rows are paid for again where it would change the answer.",
+        number(maxTokens),
+      ),
     t("Run them now?"),
   ];
   return withTenant(sentences.filter(Boolean).join(" "), trial.tenant);
