@@ -43,12 +43,16 @@ CHANGES = defaultdict(list)
 
 
 class Change(NamedTuple):
-    """A request, and a function that waits for its work and returns what the request changes."""
+    """A request, and a function that waits for its work and returns what the request changes.
+
+    `settle` waits for an effect that comes after the response.
+    """
 
     path: str
     observe: Callable[[], object]
     body: dict | None = None
     file: str = ""
+    settle: Callable[[], object] = list
 
 
 def changes_in_scripts():
@@ -108,7 +112,7 @@ def new_trigger(http, **options):
 def switch(http, path, verb, observe):
     if verb == "resume":
         ok(http.post(f"{path}/pause"))
-    return Change(f"{path}/{verb}", observe)
+    return Change(f"{path}/{verb}", observe, settle=partial(finished, http, path) if verb == "cancel" else list)
 
 
 @sent_by("POST */pause", "POST */resume", "POST */cancel")
@@ -120,15 +124,14 @@ def control_task(http, verb):
 @sent_by("POST */pause", "POST /batches/*/resume", "POST */cancel")
 def control_batch(http, verb):
     path = new_batch(http, "score", delay_s=3600)
-    observe = lambda: [read(http, path)[name] for name in ("paused", "ended")]  # noqa: E731
-    return switch(http, path, verb, after_end(http, path, observe) if verb == "cancel" else observe)
+    return switch(http, path, verb, lambda: [read(http, path)[name] for name in ("paused", "ended")])
 
 
 @sent_by("POST */pause", "POST */resume", "POST */cancel")
 def control_run(http, verb):
     path = new_run(http, waiting_workflow(unique()))
-    observe = lambda: read(http, path)["state"]  # noqa: E731
-    return switch(http, path, verb, after_end(http, path, observe) if verb == "cancel" else observe)
+    until(lambda: read(http, f"{path}/steps")["items"][0]["state"] == "waiting")
+    return switch(http, path, verb, lambda: read(http, path)["state"])
 
 
 @sent_by("POST */pause", "POST */resume")
@@ -235,7 +238,11 @@ def end_chat(http, verb):
     message = {"handler": "answer_late", "text": "Hello"}
     turn = ok(http.post(f"{path}/messages", json=message), 201)["id"]
     if verb == "stop*":
-        return Change(f"{path}/stop", lambda: read(http, f"/tasks/{turn}?wait=1")["state"])
+        return Change(
+            f"{path}/stop",
+            lambda: read(http, f"/tasks/{turn}")["ended_at"],
+            settle=partial(finished, http, f"/tasks/{turn}"),
+        )
     ok(http.post(f"{path}/stop"))
     finished(http, f"/tasks/{turn}")
     return Change(path, partial(count, http, f"{path}/turns"))
@@ -275,6 +282,7 @@ def assert_one_effect(page, method, change):
     before = change.observe()
     page.route(lambda url: url.endswith(change.path), lose_response, times=1)
     assert page.evaluate(SEND, request) == 0
+    change.settle()
     after = change.observe()
     assert after != before, change.path
     assert 0 < page.evaluate(SEND, request) < 500
