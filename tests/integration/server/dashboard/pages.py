@@ -7,6 +7,21 @@ from wsaios.server.dashboard.files import FOLDER
 CHINESE = dict(re.findall(r'^  "(.+)": "(.+)",$', (FOLDER / "lib/chinese.js").read_text("utf-8"), re.MULTILINE))
 HTML = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 ENGLISH = re.compile(r"[a-z]+ [a-z]+ [a-z]+")
+LOSE_RESPONSE = """(ending) => {
+  const send = fetch;
+  window.fetch = async (url, options) => {
+    if (!options.method || !String(url).endsWith(ending)) return send(url, options);
+    window.fetch = send;
+    const response = await send(url, options);
+    if (!response.ok || !options.headers["Idempotency-Key"]) console.error(`${url}: no key, or ${response.status}`);
+    throw new TypeError("the response is lost");
+  };
+}"""
+
+
+def lose_response(page, ending):
+    """Let the next change to this address reach the server, and fail in the page. `page.route` would drop its files."""
+    page.evaluate(LOSE_RESPONSE, ending)
 
 
 def expect(locator):

@@ -7,7 +7,15 @@ import pytest
 
 from tests.acceptance.model_service import error
 from tests.acceptance.two_models import answer, asked, number_in
-from tests.integration.server.dashboard.pages import ENGLISH, expect, open_form, open_page, press, shows_state
+from tests.integration.server.dashboard.pages import (
+    ENGLISH,
+    expect,
+    lose_response,
+    open_form,
+    open_page,
+    press,
+    shows_state,
+)
 from tests.integration.server.service.helpers import finished, ok, problem, submit, unique
 from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
@@ -61,10 +69,6 @@ def choose(page, table, t=str):
     page.get_by_label(t("File"), exact=True).set_input_files(table)
 
 
-def lose_response(page, pattern):
-    page.route(pattern, lambda route: route.fetch() and route.abort(), times=1)
-
-
 def assert_fits(page, chinese):
     dialog = page.get_by_role("dialog")
     assert not dialog.evaluate("dialog => dialog.scrollWidth > dialog.clientWidth")
@@ -95,7 +99,7 @@ def test_a_file_is_bought_once_after_a_lost_response_a_reload_and_back(page, key
     open_form(page, key)
     choose(page, table)
     expect(page.locator("#charge")).to_have_text(f"Rows to run: 6. Tenant: {tenant}")
-    lose_response(page, "**/batches/upload")
+    lose_response(page, "/batches/upload")
     press(page, "Start batch")
     expect(page.get_by_role("alert")).to_have_text("The server does not answer.")
     page.reload()
@@ -126,7 +130,7 @@ def test_a_repeated_replay_says_that_it_did_nothing_and_the_next_one_runs(page, 
 
     assert failures() == 1
     open_page(page, key, f"#/tasks/{task}")
-    lose_response(page, "**/replay")
+    lose_response(page, "/replay")
     press(page, "Replay")
     expect(page.get_by_role("alert")).to_have_text("The server does not answer.")
     assert failures() == 2

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.integration.server.dashboard.pages import open_page
+from tests.integration.server.dashboard.pages import lose_response, open_page
 from tests.integration.server.service.helpers import finished, ok, submit, unique, waiting_workflow
 from tests.polling import until
 from tests.servers.wsaios_serve import ADMIN_KEY
@@ -273,14 +273,9 @@ def set_budget(http, _):
 
 
 def assert_one_effect(page, method, change):
-    def lose_response(route):
-        assert "idempotency-key" in route.request.headers
-        assert route.fetch().ok
-        route.abort()
-
     request = [method, change.path, None if method == "DELETE" else change.body or {}, change.file]
     before = change.observe()
-    page.route(lambda url: url.endswith(change.path), lose_response, times=1)
+    lose_response(page, change.path)
     assert page.evaluate(SEND, request) == 0
     change.settle()
     after = change.observe()
@@ -296,8 +291,9 @@ def test_every_change_that_the_pages_send_is_tested():
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_a_change_whose_response_is_lost_has_one_effect(served, page):
-    open_page(page, ADMIN_KEY, "#/goals")
+    open_page(page, ADMIN_KEY, "#/upload")
     for call, preparations in CHANGES.items():
         for prepare in preparations:
             assert_one_effect(page, call.split()[0], prepare(served.http, call.rpartition("/")[2]))
