@@ -180,7 +180,7 @@ def upload(http, _):
 
 @sent_by("PATCH /batches/*")
 def raise_cap(http, _):
-    path = new_batch(http, "score", delay_s=3600)
+    path = new_batch(http, "model/echo", rows=[{"prompt": "Hello"}], delay_s=3600)
     return Change(path, lambda: read(http, path)["definition"], {"token_budget": 100})
 
 
