@@ -99,8 +99,8 @@ def new_batch(http, handler, **options):
     return f"/batches/{ok(http.post('/batches', json={'handler': handler, 'rows': [{}], **options}), 201)['id']}"
 
 
-def new_run(http, definition):
-    return f"/runs/{ok(http.post('/runs', json={'definition': definition}), 201)['id']}"
+def new_run(http, definition, **options):
+    return f"/runs/{ok(http.post('/runs', json={'definition': definition, **options}), 201)['id']}"
 
 
 def new_trigger(http, **options):
@@ -186,7 +186,7 @@ def raise_cap(http, _):
 
 @sent_by("PATCH /runs/*")
 def raise_cap_of_run(http, _):
-    path = new_run(http, waiting_workflow(unique()))
+    path = new_run(http, waiting_workflow(unique()), max_cost=1)
     return Change(path, lambda: read(http, path)["max_cost"], {"max_cost": 5})
 
 
