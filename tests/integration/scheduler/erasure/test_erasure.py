@@ -51,8 +51,9 @@ async def test_a_part_of_other_work_is_refused():
     async with shop.build(SQLITE) as scheduler:
         await (await scheduler.submit_many("echo", [{}])).wait()
         await (await scheduler.chat("support", "ticket").send("hello")).result()
+        await (await scheduler.run_workflow({"name": "one", "steps": [{"id": "only", "handler": "echo"}]})).result()
         tasks = await scheduler.tasks()
-        assert len(tasks) == 3
+        assert len(tasks) == 4
         for task in tasks:
             with pytest.raises(NotPossible, match=r"a part of|a turn of"):
                 await scheduler.erase(task=task.id)

@@ -24,9 +24,13 @@ KINDS_IN_PATHS = {
     "workflows/{name}": "workflow",
     "files/{file_id}": "file",
     "quotas/{tenant}": "tenant",
+    "chats/{chat}": "chat",
 }
 OPENAI_BATCH = "/v1/batches/{batch_id}"
+TURNS = "/api/v1/chats/{chat}/turns"
+"""A chat that doesn't exist has no turns, so this route succeeds with any name."""
 SHARED_VALUES = {
+    "position": "0",
     "number": "1",
     "model": "parrot",
     "key": "any",
@@ -44,6 +48,7 @@ KINDS_IN_FILTERS = {
     "goal": "goal",
     "workflow": "workflow",
     "name": "trigger",
+    "chat": "chat",
 }
 NUMBERED_KINDS = {"task", "batch", "run"}
 
@@ -83,8 +88,9 @@ async def _read_routes(app, reader, owner):
             values = values[:1]
         for value, query in product(values, _queries(app, path, owner)):
             url = re.sub("{[^}]*}", value, path, count=1) if value else path
-            response = await reader.http.get(url.format_map(SHARED_VALUES), params=query)
-            yield path, [value, *query.values()] if value else list(query.values()), response
+            turn = {"task_id": owner.objects["turn"][0]} if "{task_id}" in url else {}
+            response = await reader.http.get(url.format_map(SHARED_VALUES | turn), params=query)
+            yield path, [value, *turn.values(), *query.values()] if value else list(query.values()), response
 
 
 async def _read_requests(reader, owner):
@@ -130,7 +136,7 @@ async def test_neither_tenant_sees_anything_of_the_others(url, monkeypatch):
 
             async for path, sent, response in _read_routes(app, reader, other):
                 assert not _marks_in(response.text, other, sent), (path, sent, response.text)
-                assert not (_kind_in(path) and response.is_success), (path, sent)
+                assert path == TURNS or not (_kind_in(path) and response.is_success), (path, sent)
 
             for owner in (reader, other):
                 async for name, sent, answer in _read_requests(reader, owner):

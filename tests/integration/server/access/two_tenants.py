@@ -70,10 +70,14 @@ async def _ask_approval(context: Context, value):
         await context.step(value, _fail, value)
 
 
+def _reply(chat):
+    return chat
+
+
 def _new_scheduler(url):
     scheduler = Scheduler(url, grace_s=0)
     scheduler.add_model("parrot", _Parrot(), price={"input": 1000, "output": 0})
-    for name, function in {"echo": echo, "hold": hold, "agent": _agent}.items():
+    for name, function in {"echo": echo, "hold": hold, "agent": _agent, "reply": _reply}.items():
         scheduler.add_handler(name, function)
     scheduler.add_handler("fail", _fail, max_attempts=1)
     scheduler.add_handler("ask_approval", _ask_approval, delivery="at_most_once")
@@ -146,6 +150,13 @@ async def _add_workflows_and_triggers(tenant):
     tenant.objects |= {"run": [failed, waiting], "workflow": [workflow], "trigger": [trigger], "goal": [goal["id"]]}
 
 
+async def _add_chat(tenant):
+    chat = tenant.user.chat("reply", f"{tenant.text}_chat")
+    turn = await chat.send(tenant.text, files=[(f"{tenant.text}.pdf", f"%PDF-1.7\n{tenant.text}".encode())])
+    await turn.result()
+    tenant.objects |= {"chat": [chat.name], "turn": [turn.id]}
+
+
 async def _spend_quota(tenant):
     await tenant.user.result(await tenant.user.submit("model/parrot", {"prompt": "expensive"}))
 
@@ -174,7 +185,7 @@ async def two_tenants(url):
             key = await root.send("POST", "/api/v1/keys", json={"tenant": name, "role": "admin", "name": name})
             tenant = admin_of(name, key["key"])
             tenant.objects |= {"tenant": [name], "key": [key["id"]]}
-            for add in (_add_tasks, _add_batches, _add_workflows_and_triggers, _spend_quota):
+            for add in (_add_tasks, _add_batches, _add_workflows_and_triggers, _add_chat, _spend_quota):
                 await add(tenant)
             tenants.append(tenant)
         yield server, root, tenants
