@@ -23,8 +23,9 @@ class InputStyle(msgspec.Struct, frozen=True, omit_defaults=True):
 
 def style_of(table: Table) -> InputStyle:
     """Return the style of an input. This reads a workbook once more."""
-    if table.kind == "csv" and table.delimiter in _DELIMITERS:
-        return InputStyle(table.delimiter, table.decimal_comma)
+    first = table.first_file
+    if first.kind == "csv" and first.delimiter in _DELIMITERS:
+        return InputStyle(first.delimiter, first.decimal_comma and first.delimiter != ",")
     if table.kind != "xlsx" or not table.has_types:
         return InputStyle()
     has_only_dates: dict[str, bool] = {}

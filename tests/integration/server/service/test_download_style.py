@@ -23,6 +23,13 @@ def test_a_csv_file_keeps_its_separators(http):
     assert ";" not in http.get(path, params={"format": "csv"}).text
 
 
+def test_several_files_keep_their_separators(http):
+    files = [("file", (name, b"amount;note\n1,5;x\n")) for name in ("a.csv", "b.csv")]
+    batch = ok(http.post("/batches/upload", data={"handler": "halve"}, files=files), 201)["id"]
+    finished(http, f"/batches/{batch}")
+    assert "2;0,75;" in http.get(f"/batches/{batch}/download", params={"readable": True, "format": "csv"}).text
+
+
 def test_a_fraction_in_a_result_gets_the_decimal_mark_of_the_file(http):
     path = uploaded(http, "in.csv", b"amount;note\n-7,05;x\n1,5;y\n", handler="halve")
     lines = http.get(path, params={"readable": True, "format": "csv"}).content.decode("utf-8-sig").splitlines()
