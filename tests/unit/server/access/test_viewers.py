@@ -2,15 +2,19 @@
 
 from datetime import UTC, datetime
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
+import msgspec
 import pytest
 
-from tests.unit.server.access.guards import Guarded
+from tests.unit.server.access.guards import Guarded, definition
 from wsaios.kernel.errors import Forbidden, UnknownRun
 from wsaios.kernel.ids import encode
-from wsaios.kernel.reports.views import Status
+from wsaios.kernel.reports.views import RowResult, Status, StepView
 from wsaios.kernel.tasks.live_text import TextCursor, TextPage
-from wsaios.scheduler.requests import OverviewOf, ResultOf
+from wsaios.kernel.workflows.trigger import OnEvent, StartTask, TriggerSpec, TriggerView
+from wsaios.scheduler.requests import OverviewOf, ResultOf, RunResult, StatusOf
+from wsaios.server.access import viewers
 from wsaios.server.access.viewers import Inputless
 
 TASK = encode(1)
@@ -74,3 +78,78 @@ async def test_missing_and_empty_pages_of_text_need_no_look_up():
 async def test_a_viewer_gets_an_answer_that_needs_no_filter():
     server = Guarded()
     assert await server.guard("viewer").ask(OverviewOf()) is server.overview
+
+
+async def test_the_live_text_of_a_subtask_is_hidden():
+    pages = [TextPage(TextCursor(task), ["piece"]) for task in (1, 2)]
+    inputless = Inputless(caller_with({TASK: PARENT, PARENT: None}, None), None)
+    assert [page.pieces for page in await inputless.texts(pages)] == [[], ["piece"]]
+
+
+async def test_a_task_without_thinking_needs_no_look_up():
+    status = SimpleNamespace(thinking="")
+    assert await Inputless(None, None).task(status) is status
+
+
+async def test_the_result_of_a_run_that_a_task_has_started_is_hidden():
+    with pytest.raises(Forbidden, match="needs the role submitter"):
+        await Inputless(caller_with({RUN: PARENT}, None), RunResult(4)).run_result(b"42")
+
+
+async def test_the_rows_of_a_child_batch_show_only_whether_they_have_a_result():
+    rows = [RowResult(1, TASK, "succeeded", b"42", None), RowResult(2, PARENT, "failed", b"", None)]
+    inputless = Inputless(caller_with({BATCH: PARENT}, None), SimpleNamespace(batch=3))
+    assert [row.result for row in await inputless.rows(rows)] == [b"null", b""]
+
+
+async def test_a_batch_keeps_only_the_metadata_that_does_not_quote_its_input():
+    view = msgspec.defstruct("View", ["meta", "prompt_start"])({"notes": ["Ann"], "name": "nightly"}, "Dear Ann")
+    shown = await Inputless(None, None).batch(view)
+    assert (shown.meta, shown.prompt_start) == ({"name": "nightly"}, None)
+
+
+async def test_an_http_step_is_shown_without_its_url():
+    steps = [StepView("only", "pending", does, ()) for does in ("http https://example.com/ann", "handler count")]
+    assert [step.does for step in await Inputless(None, None).run_steps(steps)] == ["http", "handler count"]
+
+
+async def test_a_goals_best_cycle_is_shown_without_its_parameters():
+    [goal] = await Inputless(None, None).goals([{"options": {}, "best": {"params": {"customer": "Ann"}, "value": 1}}])
+    assert goal["best"] == {"params": {}, "value": 1}
+
+
+async def test_a_trigger_is_shown_without_its_condition_and_its_arguments():
+    spec = TriggerSpec("t", OnEvent("paid", "event.data == 'Ann'"), StartTask("mail", {"to": "Ann"}))
+    [view] = await Inputless(None, None).triggers([TriggerView("t", spec, "active", datetime.now(UTC))])
+    assert view.spec == TriggerSpec("t", OnEvent("paid"), StartTask("mail"))
+
+
+@pytest.mark.parametrize(
+    "step, outline",
+    [
+        ({"handler": "mail", "args": {"to": "Ann"}}, {"handler": "mail"}),
+        ({"command": ["mail", "Ann"]}, {"command": ["mail"]}),
+        ({"http": {"url": "https://example.com/ann"}}, {"http": {}}),
+        ({"wait_for": {"event": "paid", "filter": "event.data == 'Ann'"}}, {"wait_for": {"event": "paid"}}),
+    ],
+)
+async def test_a_viewer_gets_the_outline_of_a_definition(monkeypatch, step, outline):
+    monkeypatch.setattr(viewers, "definition_of", AsyncMock(return_value=definition(**step)))
+    shown = await Guarded().guard("viewer").definition_or_outline("version")
+    assert msgspec.json.decode(shown)["steps"] == [{"id": "only", **outline}]
+
+
+async def test_a_response_is_shown_without_its_request():
+    response = {"object": "response", "output": []}
+    result = msgspec.json.encode(response | {"instructions": "Ann"})
+    shown = await Inputless(caller_with({TASK: None}, None), ResultOf(1)).task_result(result)
+    assert msgspec.json.decode(shown) == response
+
+
+@pytest.mark.parametrize("role, result", [("viewer", {}), ("submitter", {"instructions": "Ann"})])
+async def test_only_a_viewers_answers_are_filtered(role, result):
+    server = Guarded()
+    server.answers[StatusOf] = SimpleNamespace(tenant="a", chat=None, parent=None, batch=None)
+    server.answers[ResultOf] = b'{"object": "response", "output": [], "instructions": "Ann"}'
+    shown = msgspec.json.decode(await server.guard(role).ask(ResultOf(1)))
+    assert shown == {"object": "response", "output": [], **result}

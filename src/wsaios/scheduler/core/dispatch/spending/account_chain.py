@@ -130,9 +130,9 @@ class AccountChain:
 
     def budgets(self, shard: Shard) -> list[Budget]:
         """Return the budget of each cap above a shard, unless its handler can spend nothing."""
-        accounts = self._table.lineages.accounts_of(shard)
-        if not (accounts and self._may_spend(shard.handler)):
+        if not self._may_spend(shard.handler):
             return []
+        accounts = self._table.lineages.accounts_of(shard)
         return [self._budget_of(name, account, cap) for name, account, cap in self._capped_accounts(accounts) or []]
 
     def left(self, shard: Shard) -> list[Cap] | None:

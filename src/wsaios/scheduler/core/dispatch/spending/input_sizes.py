@@ -54,8 +54,6 @@ class InputSizes:
         handler = window.shard.handler
         batch_size = self._table.executor.handlers[handler].batch_size
         front = window.front(min(most, max(batch_size, _FRONT_ROWS)))
-        if not front:
-            return most
         if handler.startswith(MODEL) and not self._measure(window, front):
             return 0
         sizes = [self.of(task.id, handler) for task in front]
