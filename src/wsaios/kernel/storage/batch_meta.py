@@ -108,6 +108,8 @@ class _InputKeys(TypedDict, total=False):
     """Is set if that file takes its ids from the input's column ``id``. `BatchMarks` knows of later files."""
     file: str
     """The name of an uploaded file."""
+    file_digest: str
+    """The digest of an uploaded file, by which the batch finds its trials."""
     notes: list[str]
     """How an uploaded file was read."""
     digest: str

@@ -9,6 +9,7 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.ledger import ById, FactsOf
 from wsaios.kernel.reports.views import amount
+from wsaios.kernel.states import State
 from wsaios.kernel.tasks.failed_tasks import FailureTally, component_of
 from wsaios.kernel.tasks.task import Outcome
 from wsaios.scheduler.requests import MAX_LIST
@@ -45,11 +46,16 @@ def _item_of(handler: str, tenant: str, count: int, latest: list[Outcome]) -> At
     if latest:
         what += f"; the latest is {task_ids[-1]}, with {_one_line(str(latest[-1].failure))}"
     listing = f"{list_command('failed', handler, tenant)} --state lost --since 24h --needs-attention"
-    if len(latest) == count:
-        replay = f"wsaios task replay {' '.join(task_ids)}"
-    else:
-        replay = f"{listing} --limit {MAX_LIST} --ids | xargs wsaios task replay"
-    remedy = f"`{listing}` lists them; fix the cause, and run `{replay}`"
+    lost_ids = [encode(outcome.id) for outcome in latest if outcome.state == State.LOST]
+    failed_ids = [task_id for task_id in task_ids if task_id not in lost_ids]
+    remedy = f"`{listing}` lists them"
+    if len(latest) < count:
+        failed = f"{list_command('failed', handler, tenant)} --since 24h --needs-attention"
+        remedy += f"; fix the cause, and run `{failed} --limit {MAX_LIST} --ids | xargs wsaios task replay`"
+    elif failed_ids:
+        remedy += f"; fix the cause, and run `wsaios task replay {' '.join(failed_ids)}`"
+    if lost_ids:
+        remedy += f"; lost tasks may have run already, so check before you replay {', '.join(lost_ids)}"
     return AttentionItem("failed_tasks", what, remedy, handler, task_ids)
 
 

@@ -129,6 +129,8 @@ async def test_a_lost_task_is_listed():
     rig.restart()
     (item,) = await listed(rig)
     assert "with Lost: the leader died" in item.what
+    assert "task replay" not in item.remedy
+    assert item.remedy.endswith(f"may have run already, so check before you replay {item.work[0]}")
 
 
 async def test_pruned_tasks_are_not_listed():
