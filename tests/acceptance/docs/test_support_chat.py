@@ -80,4 +80,4 @@ def test_every_command_prints_what_the_tutorial_shows(tmp_path, browser):  # noq
     assert len(provider.requests) == 4
     _instructions, with_photo, *later = provider.requests[-1].body["messages"]
     assert with_photo["content"][0]["image_url"]["url"] == f"data:image/jpeg;base64,{b64encode(PHOTO).decode()}"
-    assert [message["role"] for message in later] == ["assistant", "user", "user", "assistant", "tool"]
+    assert [message["role"] for message in later] == ["assistant", "user", "assistant", "user", "assistant", "tool"]

@@ -19,14 +19,11 @@ _UNKNOWN_OUTCOMES: Final = {
 
 def history_of(turns: Sequence[ChatTurn], api: Api) -> list[Item]:
     """Return the history that ends with the message of the last turn."""
-    first_with_files = _first_with_files(turns)
+    with_files = _positions_with_files(turns)
     items: list[Item] = []
     for position, turn in enumerate(turns):
-        is_last = turn is turns[-1]
-        # A provider that has refused a damaged file would refuse every later turn too.
-        with_files = position >= first_with_files and (is_last or turn.state != "failed")
-        items.append(_user_message(turn, api, with_files=with_files))
-        if not is_last:
+        items.append(_user_message(turn, api, with_files=position in with_files))
+        if turn is not turns[-1]:
             items += _answer(turn, api)
     return items
 
@@ -36,14 +33,25 @@ def as_text(value: object) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()
 
 
-def _first_with_files(turns: Sequence[ChatTurn]) -> int:
-    """Return the position from which the turns' files fit into a request together."""
+def _positions_with_files(turns: Sequence[ChatTurn]) -> set[int]:
+    """Return the positions of the turns whose files the model gets: the newest that fit into a request together.
+
+    If the first turn that ran to its end with a file has failed, the provider may have refused that file. It is left
+    out, because every later turn would fail too.
+    """
+    positions = set()
     size_bytes = 0
-    for position in reversed(range(len(turns))):
-        size_bytes += sum(file.size_bytes for file in turns[position].files)
+    has_failed = False
+    for position, turn in reversed(list(enumerate(turns))):
+        if turn is not turns[-1] and turn.state in {"succeeded", "failed"}:
+            has_failed = turn.state == "failed"
+        if has_failed:
+            continue
+        size_bytes += sum(file.size_bytes for file in turn.files)
         if size_bytes > MAX_FILES_BYTES:
-            return position + 1
-    return 0
+            break
+        positions.add(position)
+    return positions
 
 
 def _answer(turn: ChatTurn, api: Api) -> Iterator[Item]:
@@ -52,11 +60,10 @@ def _answer(turn: ChatTurn, api: Api) -> Iterator[Item]:
         # Some providers accept only ids of nine letters and digits.
         call_id = blake2b(f"{turn.task}/{number}".encode()).hexdigest()[:9]
         yield from _call_and_result(call_id, call, api)
-    if reply := "" if turn.reply is None else as_text(turn.reply).strip():
-        yield {"role": "assistant", "content": reply}
-    elif calls:
-        # After a result, a provider would take the next message for a part of this turn, and want its reasoning.
-        yield {"role": "assistant", "content": UNFINISHED}
+    reply = "" if turn.reply is None else as_text(turn.reply).strip()
+    # Many chat templates refuse two user messages in a row. And after a result, a provider would take the next
+    # message for a part of this turn, and want its reasoning.
+    yield {"role": "assistant", "content": reply or UNFINISHED}
 
 
 def _outermost(calls: list[ToolCall]) -> list[ToolCall]:

@@ -11,6 +11,7 @@ from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import lines_of, say
 from tests.polling import eventually
 from wsaios import AsyncClient, Context, Scheduler, restart_after_each_step
+from wsaios.kernel.chats.history import UNFINISHED
 
 
 async def plain(chat: str):
@@ -72,7 +73,7 @@ async def test_stopping_ends_the_model_call(scheduler, service):
     finally:
         may_answer.set()
     assert await say(chat, "Hello?") == "OK"
-    assert lines_of(service.requests[-1].body["messages"]) == ["user: Hi", "user: Hello?"]
+    assert lines_of(service.requests[-1].body["messages"]) == ["user: Hi", f"assistant: {UNFINISHED}", "user: Hello?"]
 
 
 async def test_a_turn_that_times_out_in_a_tool_shows_that_tool(scheduler):

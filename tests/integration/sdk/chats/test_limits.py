@@ -53,6 +53,7 @@ async def test_a_file_that_the_provider_refuses_fails_only_its_own_turn(chat, se
 
     assert lines_of(service.requests[-1].body["messages"]) == [
         "user: (The file photo.jpg was attached here, and is no longer shown.)\nLook",
+        f"assistant: {history.UNFINISHED}",
         "user: Well?",
     ]
 
@@ -78,6 +79,37 @@ async def test_the_oldest_files_give_way_to_a_note_when_a_request_would_be_too_l
     lines = lines_of(shop.histories[-1])
     assert lines[0] == "user: (The file a.pdf was attached here, and is no longer shown.)\nLook"
     assert lines.count("file: file") == 2
+
+
+async def refuse_photos(context: Context, chat: str) -> str:
+    """Fail like a provider that refuses a picture, wherever in the history it is."""
+    messages = await context.history("chat_completions")
+    shop.histories.append(messages)
+    if "file: image_url" in lines_of(messages):
+        raise InvalidInput("image", "it exceeds 5 MB")
+    return "OK"
+
+
+async def test_a_refused_file_of_an_interrupted_turn_does_not_fail_the_rest_of_the_chat(scheduler):
+    scheduler.add_handler("support", refuse_photos, max_attempts=1)
+    chat = scheduler.chat("support", "T-1")
+    await say(chat, "My invoice", files=[("a.pdf", PDF)])
+    await scheduler.chat("support", "T-1", delay_s=600).send("Look", files=[("b.png", PNG)])
+    await failure_of(await chat.send("Well?", when_busy="interrupt"))
+
+    assert [await say(chat, "Hello?"), await say(chat, "Thanks")] == ["OK", "OK"]
+    assert lines_of(shop.histories[-1])[:4] == [
+        *("file: file", "user: My invoice", "assistant: OK"),
+        "user: (The file b.png was attached here, and is no longer shown.)\nLook",
+    ]
+
+
+async def test_a_stopped_turn_keeps_its_file_and_the_roles_still_alternate(scheduler):
+    await scheduler.chat("obey", "T-1", delay_s=600).send("Look", files=[("a.png", PNG)])
+    await say(scheduler.chat("obey", "T-1"), "Well?", when_busy="interrupt")
+
+    closing = f"assistant: {history.UNFINISHED}"
+    assert lines_of(shop.histories[-1]) == ["file: image_url", "user: Look", closing, "user: Well?"]
 
 
 @pytest.mark.parametrize(
@@ -132,7 +164,7 @@ async def test_a_history_that_is_too_large_names_the_number_of_turns_that_fit(sc
         await say(chat, "dump 3000")
 
     assert "pass last=2 or less" in str(await failure_of(await chat.send("Hi")))
-    assert await say(scheduler.chat("brief", "T-1"), "Hi") == 2
+    assert await say(scheduler.chat("brief", "T-1"), "Hi") == 3
     assert [turn.state for turn in await chat.turns()] == ["succeeded", "succeeded", "failed", "succeeded"]
 
 

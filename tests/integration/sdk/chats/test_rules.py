@@ -189,6 +189,7 @@ async def test_an_interruption_cancels_all_earlier_turns_and_keeps_their_message
         NOT_RUN,
         CLOSED,
         "user: look_up A1",
+        CLOSED,
         "user: No, wait",
     ]
     assert [turn.state for turn in await chat.turns()] == ["cancelled", "cancelled", "succeeded"]
