@@ -8,6 +8,7 @@ ERASURES: Final = "erasures"
 """The record collection of the unfinished erasures. An empty value says that only the ledger's files are left to do."""
 NOT_COVERED: Final = (
     "backups and copies of the ledger, output files, log files and traces",
+    "exported chats, and copies in another tenant's work, such as a batch that has judged them",
     "what model providers, callbacks and your own tools have received",
     "fragments in the files of a PostgreSQL ledger, or of a SQLite ledger above 128 MiB, until those are rewritten",
     "the audit log, which has the names of triggers and events, and of goals that were added before 0.16.0",
