@@ -144,6 +144,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
         restarts_at_waits: As in `wsaios.testing.run_app`.
         undos: The steps of the kind ``undo``, which are in neither `steps` nor `begun`.
         is_turn: The task is a turn of a chat.
+        has_editable: One of these steps is an approval whose answer may edit arguments.
     """
 
     steps: list[StepRecord]
@@ -159,6 +160,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
     restarts_at_waits: bool = False
     undos: list[StepRecord] = []
     is_turn: bool = False
+    has_editable: bool = False
 
 
 class StepWait(msgspec.Struct, frozen=True, array_like=True):
