@@ -201,7 +201,7 @@ async def recent_trials(call: Call, digest: str, tenant: str, handler: str = "")
 async def _refuse_beside_trial(call: Call, digest: str, tenant: str | None, handler: str) -> None:
     """Refuse a new full run while a trial of its file runs, because only finished answers can be reused."""
     key = token_of(call, "batch")
-    if key and await call.guard.ask(requests.BatchFind(key)):
+    if key and await call.guard.ask(requests.BatchFind(key)) is not None:
         return
     for trial in await recent_trials(call, digest, tenant or call.identity.tenant, handler):
         if not (trial.finished or trial.paused):
