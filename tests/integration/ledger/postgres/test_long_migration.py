@@ -65,7 +65,7 @@ def test_a_role_that_does_not_own_the_tables_migrates_without_the_indexes_and_wa
         admin.execute(f"REVOKE CREATE ON SCHEMA {schema} FROM {role}")
         with (
             closing(PostgresLedger(f"{postgres.url(user=role)}?schema={schema}")) as refused,
-            pytest.raises(LedgerUnavailable, match="needs CREATE on the schema"),
+            pytest.raises(LedgerUnavailable, match="grant it CREATE on the schema"),
         ):
             refused.open(1, "without the privilege")
         admin.execute(f"GRANT CREATE ON SCHEMA {schema} TO {role}")

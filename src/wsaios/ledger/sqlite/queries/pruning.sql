@@ -214,10 +214,11 @@ DELETE FROM shard WHERE tasks = 0 AND batch <> 0 AND NOT EXISTS (SELECT 1 FROM b
 -- name: keys_extend
 -- Give the keys of tasks and runs that may be pruned within 7 days of their end the time that they have left.
 -- Parameters: before_us, now_us
-UPDATE idempotency SET until_us = ended_us + 604800000000 FROM (
+UPDATE idempotency INDEXED BY idempotency_by_end SET until_us = ended_us + 604800000000 FROM (
     SELECT id, ended_us FROM outcome WHERE ended_us > :now_us - 604800000000 AND ended_us < :before_us
     UNION ALL SELECT id, ended_us FROM run WHERE state >= 6 AND going = 0 AND ended_us > :now_us - 604800000000 AND ended_us < :before_us
-) AS work WHERE work.id = task AND digest <> '' AND until_us < ended_us + 604800000000;
+) AS work
+WHERE work.id = task AND digest <> '' AND until_us < ended_us + 604800000000 AND until_us < :before_us + 604800000000;
 
 -- name: keys_forget
 -- Delete the idempotency keys that the look-up counts as expired.
