@@ -42,7 +42,7 @@ def test_a_global_admin_opens_a_customers_chat_and_deletes_it(page, http, tenant
     open_page(page, ADMIN_KEY, f"#/chats?tenant={tenant}")
     page.get_by_role("link", name=name).click()
     entries = page.locator(".entry")
-    expect(entries).to_contain_text([HTML, "<b>no luck</b>", "I have read 4."])
+    expect(entries).to_contain_text([HTML, "<b>no luck</b>", "I have read 5."])
     expect(page.locator("h1")).to_have_text(name)
     expect(page.locator("main dl").first).to_contain_text("Turns3Tokens14Cost0.14 USD")
     expect(entries.first.locator("img")).to_have_js_property("naturalWidth", 1)
