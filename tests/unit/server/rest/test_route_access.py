@@ -1,15 +1,17 @@
-"""What the routes for results and files give to each role."""
+"""What the routes for results, text and files give to each role, and which tenant an event is sent to."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.unit.server.access.guards import Guarded
 from wsaios.kernel.errors import Forbidden
 from wsaios.kernel.ids import encode
+from wsaios.kernel.tasks.live_text import TextCursor, TextPage
+from wsaios.server.rest import event_stream
 from wsaios.server.rest.openai import files
-from wsaios.server.rest.routes import tasks
+from wsaios.server.rest.routes import tasks, triggers
 
 LINE = b'{"response":{"body":{"object":"response","output":[],"instructions":"Ann"}}}\n'
 
@@ -45,3 +47,24 @@ async def test_a_viewer_downloads_outputs_without_their_requests_and_no_upload(m
     assert await download(monkeypatch, "viewer", "batch_output") == (LINE.replace(b',"instructions":"Ann"', b""), None)
     with pytest.raises(Forbidden):
         await download(monkeypatch, "viewer", "batch")
+
+
+@pytest.mark.parametrize("is_viewer", [True, False])
+async def test_only_a_viewers_live_text_is_read_through_the_guard(monkeypatch, is_viewer):
+    async def pages(task):
+        yield TextPage(TextCursor(task), state="succeeded")
+
+    guarded, shared = Mock(pages=Mock(side_effect=pages)), Mock(pages=Mock(side_effect=pages))
+    guard = Mock(is_viewer=is_viewer)
+    monkeypatch.setattr(event_stream, "TextReaders", {guard.ask: guarded}.get)
+    call = SimpleNamespace(guard=guard, gateway=SimpleNamespace(texts=shared))
+    assert [event async for event in event_stream._text_events(call, 1, encode(1))]  # noqa: SLF001  # without a server
+    assert (guarded.pages.called, shared.pages.called) == (is_viewer, not is_viewer)
+
+
+@pytest.mark.parametrize("tenant, recipient", [("acme", "acme"), (None, "")])
+async def test_an_event_is_sent_to_the_tenant_that_its_body_names(monkeypatch, tenant, recipient):
+    monkeypatch.setattr(triggers, "token_of", lambda *_: "")
+    guard = SimpleNamespace(ask=AsyncMock(return_value=1))
+    await triggers.emit_event(SimpleNamespace(guard=guard), triggers.NewEvent(name="paid", tenant=tenant))
+    assert guard.ask.await_args.args[0].tenant == recipient
