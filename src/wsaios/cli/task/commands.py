@@ -91,10 +91,8 @@ def list_tasks(
             search = partial(client.search_tasks, wanted, states, tenant=tenant, name=name, since=start, until=end)
             show_matches(lambda cursor, count: search(after=cursor, limit=count), show, "--after", after, limit)
         elif needs_attention:
-            listing = partial(
-                client.tasks, states or ("failed", "lost"), tenant=tenant, name=name, since=start, until=end
-            )
-            show(tasks_that_need_attention(listing, after, limit))
+            listing = partial(client.tasks, tenant=tenant, name=name, since=start, until=end)
+            show(tasks_that_need_attention(listing, states, after, limit))
         else:
             show(client.tasks(states, after=after, limit=limit, tenant=tenant, name=name, since=start, until=end))
 

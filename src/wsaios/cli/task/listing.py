@@ -18,11 +18,18 @@ from wsaios.sdk.client.client import Client
 _SLOW_ANSWER_S: Final = 0.5
 
 
-def tasks_that_need_attention(listing: Callable[..., list[Status]], after: str | None, limit: int) -> list[Status]:
-    """Read pages from ``listing(after=…, limit=…)`` until `limit` tasks need attention, or there are no more."""
+def tasks_that_need_attention(
+    listing: Callable[..., list[Status]], states: tuple[str, ...], after: str | None, limit: int
+) -> list[Status]:
+    """Read pages from ``listing(states, after=…, limit=…)`` until `limit` tasks need attention, or there are no more.
+
+    A function whose child was lost counts as lost, so that the failed ones are all safe to replay.
+    """
+    wanted = states or ("failed", "lost")
     matches: list[Status] = []
-    while len(matches) < limit and (page := listing(after=after, limit=MAX_LIST)):
-        matches += [task for task in page if task.needs_attention]
+    while len(matches) < limit and (page := listing(tuple({*wanted, "failed"}), after=after, limit=MAX_LIST)):
+        failures = (task for task in page if task.needs_attention)
+        matches += [task for task in failures if ("lost" if task.has_lost_child else task.state) in wanted]
         after = page[-1].id
     return matches[:limit]
 

@@ -82,6 +82,9 @@ async def test_a_function_whose_child_was_lost_is_replayed_only_by_its_id(url, w
             await scheduler.result(task.id, timeout_s=TIMEOUT_S)
         assert (await task.status()).has_lost_child
         assert await scheduler.replay("all") == 0
+        (item,) = [item for item in await scheduler.attention() if item.subject == "order"]
+        assert "task replay" not in item.remedy
+        assert item.remedy.endswith(f"check before you replay {task.id}")
         await scheduler.replay(task.id)
         await scheduler.result(task.id, timeout_s=TIMEOUT_S)
         assert not (await task.status()).has_lost_child

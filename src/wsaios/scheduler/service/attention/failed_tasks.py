@@ -9,9 +9,9 @@ from wsaios.kernel.ids import encode
 from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.ledger import ById, FactsOf
 from wsaios.kernel.reports.views import amount
-from wsaios.kernel.states import State
 from wsaios.kernel.tasks.failed_tasks import FailureTally, component_of
 from wsaios.kernel.tasks.task import Outcome
+from wsaios.scheduler.core.tasks.control import may_repeat_lost
 from wsaios.scheduler.requests import MAX_LIST
 from wsaios.scheduler.service.attention.work import list_command
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
@@ -46,7 +46,7 @@ def _item_of(handler: str, tenant: str, count: int, latest: list[Outcome]) -> At
     if latest:
         what += f"; the latest is {task_ids[-1]}, with {_one_line(str(latest[-1].failure))}"
     listing = f"{list_command('failed', handler, tenant)} --state lost --since 24h --needs-attention"
-    lost_ids = [encode(outcome.id) for outcome in latest if outcome.state == State.LOST]
+    lost_ids = [encode(outcome.id) for outcome in latest if may_repeat_lost(outcome)]
     failed_ids = [task_id for task_id in task_ids if task_id not in lost_ids]
     remedy = f"`{listing}` lists them"
     if len(latest) < count:
