@@ -235,8 +235,8 @@ def test_a_durable_step_continues_or_starts_over_after_a_question(served, page, 
         shows_state(page, "succeeded")
         assert ok(http.get(f"/runs/{run}"))["result"] == {"pay": charges}
     assert [question.splitlines()[0] for question in questions] == [
-        "Retry the steps of this run that have not succeeded?",
-        "The stored steps of pay will run again, with new idempotency keys. Retry?",
+        "Steps that have not succeeded: 1. Retry this run?",
+        "Steps that have not succeeded: 1. The stored steps of pay will run again, with new idempotency keys. Retry?",
     ]
 
 
@@ -252,7 +252,7 @@ def test_a_retry_asks_before_it_repeats_a_succeeded_step(served, page, key):
     press(page, "Retry")
     shows_state(page, "succeeded")
     (question,) = questions
-    assert question.startswith("These steps have succeeded, but will run again: report. Retry")
+    assert "not succeeded: 1. These steps have succeeded, but will run again: report. Retry" in question
 
 
 @pytest.mark.regression

@@ -95,6 +95,19 @@ def test_failed_and_cancelled_rows_are_counted_and_run_apart(page, key, http, te
     assert questions == [f"Rows to run: {count}. Run them now?\nTenant: {tenant}" for count in (1, cancelled)]
 
 
+def test_resume_says_how_many_rows_are_left(page, key, http, tenant, provider, questions):
+    release = Event()
+    provider.script = lambda request: release.wait(60) and answer(request)
+    rows = [{"prompt": f"row {number}"} for number in range(1, 41)]
+    path = f"/batches/{ok(http.post('/batches', json={'handler': 'model/big', 'rows': rows}), 201)['id']}"
+    ok(http.post(f"{path}/pause"))
+    open_page(page, key, f"#{path}")
+    press(page, "Resume")
+    release.set()
+    shows_state(page, "succeeded")
+    assert questions == [f"Rows to run: 40. Resume this work?\nTenant: {tenant}"]
+
+
 def test_a_file_is_bought_once_after_a_lost_response_a_reload_and_back(page, key, http, tenant, table, provider):
     open_form(page, key)
     choose(page, table)

@@ -133,8 +133,15 @@ export function action(label, path, { body, question, kind, role = "operator" } 
 export const cancelButton = (path) =>
   action(t("Cancel"), `${path}/cancel`, { question: t("Cancel this work?"), kind: "danger", role: "submitter" });
 
+/** Return the button that pauses a tenant's work, or resumes it. `amountLeft` is a sentence on how much is left. */
+export function pauseButton(path, paused, tenant, amountLeft) {
+  if (!paused) return action(t("Pause"), `${path}/pause`);
+  const question = [amountLeft, t("Resume this work?")].filter(Boolean).join(" ");
+  return action(t("Resume"), `${path}/resume`, { question: withTenant(question, tenant) });
+}
+
 /** Return the buttons that pause, resume and cancel unfinished work. */
-export const controls = (path, paused) => [
-  paused ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`),
+export const controls = (path, paused, tenant, amountLeft) => [
+  pauseButton(path, paused, tenant, amountLeft),
   cancelButton(path),
 ];

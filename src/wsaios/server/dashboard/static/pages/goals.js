@@ -10,7 +10,7 @@ import { poll } from "../lib/live.js";
 import { serverText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
 import { money } from "../lib/usage.js";
-import { action, badge, card, empty, facts, heading, itemHeading, link, note, table } from "../lib/widgets.js";
+import { badge, card, empty, facts, heading, itemHeading, link, note, pauseButton, table } from "../lib/widgets.js";
 import { directionText, parametersCard } from "./goal_parameters.js";
 
 const rounded = (value) =>
@@ -152,8 +152,7 @@ export function goalPage({ root, id, signal }) {
       tried.running_mean.length > 0
         ? curve(t("Running mean of the metric"), "running", tried.running_mean)
         : curve(t("Metric"), "running", pointsOf("value"));
-    const toggle =
-      goal.state === "paused" ? action(t("Resume"), `${path}/resume`) : action(t("Pause"), `${path}/pause`);
+    const toggle = pauseButton(path, goal.state === "paused", goal.tenant);
     update(
       root,
       itemHeading("goals", t("Goals"), shortened(goal.desc), goal.state, !goal.done && toggle),

@@ -196,7 +196,7 @@ export function taskPage({ root, id, signal }) {
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at
       ? task.replayable && action(t("Replay"), `${path}/replay`, { question: replayQuestion(task) })
-      : controls(path, task.state === "paused");
+      : controls(path, task.state === "paused", task.tenant);
     if (!root.childElementCount)
       root.append(top, transcript.notice, approvals.element, live.element, outcome, transcript.element, rest);
     // A task that had ended before the page was opened has its result instead.
