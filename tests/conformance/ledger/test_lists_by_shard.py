@@ -91,3 +91,12 @@ def test_a_ledger_gives_the_same_lists_and_totals_before_it_has_the_indexes(last
     LedgerOwner(lasting())
     _check_lists(reads, tasks, random, 10)
     assert reads.tenant_totals("a", False) == before
+
+
+@pytest.mark.parametrize("handler", ["", "x"])
+def test_a_filter_that_matches_no_failure_ends_without_scanning_the_others(owner, handler):
+    owner.write(shards=[shard(2, handler="x"), shard(3, handler="y")])
+    rows = owner.add(*(task(number, shard=2 + number % 2) for number in range(1, 200)))
+    owner.end(*(outcome(row, 6 if row.shard == 2 else 7) for row in rows))
+    where = TaskFilter(states=(7 if handler else 8,), handler=handler)
+    assert owner.ledger.reads().task_scan(where, 0, 2, 8, 32) == ([], None)

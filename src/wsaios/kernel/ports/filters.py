@@ -42,6 +42,11 @@ class TaskFilter(msgspec.Struct, frozen=True):
         """Whether finished tasks can match."""
         return not self.states or not ENDED.isdisjoint(self.states)
 
+    @property
+    def selects_only_unsuccessful(self) -> bool:
+        """Whether only tasks that have finished without success can match."""
+        return not self.selects_live and State.SUCCEEDED not in self.states
+
     def cost_by_shard(self, sizes: Sequence[int], lookups_per_shard: int, limit: int) -> int:
         """Estimate the index lookups and outcomes that it takes to list `limit` tasks from shards of these sizes."""
         lookups = len(sizes) * lookups_per_shard

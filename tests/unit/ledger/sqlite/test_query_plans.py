@@ -10,8 +10,6 @@ from wsaios.ledger.statements import migrations, statements
 LARGE = {"live", "outcome", "payload", "checkpoint", "history_part", "link", "idempotency", "fact_log", "record"}
 # Counts for people read everything on purpose; whether there is any row ends with the first.
 WHOLE = {"totals_live", "totals_ended", "checkpoints_any", "copy_counts", "copy_forget_log"}
-# A tenant's counts read the index of all failures, if the tenant has more tasks than that.
-WHOLE |= {"tenant_ended"}
 # And the repair of the clock, which runs without a scheduler.
 WHOLE |= {"waits_set_back"}
 STATEMENTS = statements("sqlite", "commit", "lookups", "recovery", "reads", "pruning", "copy")
@@ -73,6 +71,9 @@ def test_no_large_table_is_read_as_a_whole(connection: apsw.Connection, name: st
         ("shards_live", "SEARCH live USING COVERING INDEX live_waiting (shard=?)"),
         ("shards_ended", "SEARCH outcome USING INDEX outcome_by_shard (shard=? AND rowid>? AND rowid<?)"),
         ("tenant_live", "SEARCH live USING COVERING INDEX live_waiting (shard=?)"),
+        ("tenant_ended", "SEARCH outcome USING COVERING INDEX outcome_by_state (state=? AND shard=?)"),
+        ("few_unsuccessful", "SEARCH outcome USING COVERING INDEX outcome_by_state (state=? AND shard=?)"),
+        ("few_unsuccessful", "SEARCH outcome USING COVERING INDEX outcome_by_state (state=?)"),
         ("tenant_bytes", "SEARCH outcome USING INDEX outcome_by_shard (shard=?)"),
         ("runs_before", "SEARCH run USING INDEX run_unfinished (id<?)"),
         ("runs_before", "SEARCH run USING INDEX run_by_tenant (tenant=? AND id<?)"),

@@ -184,3 +184,13 @@ EXCEPTION
     WHEN insufficient_privilege THEN RAISE WARNING 'the index of failed steps was not created: %', SQLERRM;
 END
 $$;
+
+-- Counts and lists of the tasks that did not succeed. The queries work without this index too.
+DO $$
+BEGIN
+    SET LOCAL lock_timeout = '2s';
+    CREATE INDEX IF NOT EXISTS outcome_by_state ON outcome (state, shard) WHERE state <> 6;
+EXCEPTION
+    WHEN insufficient_privilege THEN RAISE WARNING 'the index of tasks by state was not created: %', SQLERRM;
+END
+$$;
