@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.cli.terminal.output import fields, printable, table
-from wsaios.kernel.costs.usage import format_cost
+from wsaios.kernel.costs.usage import format_cost, with_cost_mark
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import GoalOptions, GoalView
 from wsaios.kernel.goals.settings import ObservedMean, TriedParameter, TriedSetting, TriedSettings
@@ -73,7 +73,7 @@ def goal_fields(goal: GoalView) -> Iterator[str]:
             ("value", goal["metric"] and _number(goal["value"])),
             ("cycles", goal["cycles"]),
             ("feedback", None if awaiting is None else f"awaited for {amount(awaiting, 'cycle')}"),
-            ("spent", _spent(spent["seconds"], spent["tokens"], spent["cost"])),
+            ("spent", _spent(**spent)),
             ("budget", ", ".join(f"{unit} {most:,}" for unit, most in options.get("budget", {}).items())),
             ("deadline", options.get("deadline")),
             ("best", best and _setting(name_of(best["actions"], best["workflow"]), best["params"])),
@@ -144,7 +144,9 @@ def _notes_on_best(goal: GoalView, tried: TriedSettings) -> Iterator[str]:
 
 
 def _setting_row(setting: TriedSetting) -> tuple[object, ...]:
-    cost = "-" if setting.cost is None else format_cost(setting.cost)
+    cost = (
+        "-" if setting.cost is None else with_cost_mark(format_cost(setting.cost), setting.unpriced, setting.estimated)
+    )
     name = f"{_name(setting)}, the best" if setting.is_best else _name(setting)
     return setting.trials, setting.failed, setting.interrupted, _number(setting.score), cost, name
 
@@ -202,7 +204,7 @@ def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> I
             ("failed", cycle.error),
             ("interrupted by", cycle.interruption),
             ("metric", goal["metric"] and f"{_number(cycle.before)} before, {_number(cycle.value)} after"),
-            ("spent", _spent(cycle.seconds, cycle.tokens, cycle.cost)),
+            ("spent", _spent_by(cycle)),
             ("feedback", ", ".join(f"{name}={_number(value)}" for name, value in (cycle.feedback or {}).items())),
             ("no score", cycle.score_error),
             ("reward", "none yet; the cycle awaits feedback" if cycle.awaits_feedback else reward),
@@ -216,7 +218,7 @@ def explanation(goal: GoalView, cycle: Cycle, earlier: Mapping[int, Cycle]) -> I
         yield printable(f"  {_setting(name, evidence.params)}: estimated reward {_number(evidence.reward)}")
         for one in measured:
             result = f"failed: {one.error}" if one.error else f"{_number(one.before)} -> {_number(one.value)}"
-            yield printable(f"    cycle {one.number}: {result}, {_spent(one.seconds, one.tokens, one.cost)}")
+            yield printable(f"    cycle {one.number}: {result}, {_spent_by(one)}")
 
 
 def _setting(name: str, params: Mapping[str, Any]) -> str:
@@ -229,11 +231,15 @@ def _parameter(value: object) -> str:
     return text if len(text) <= _MAX_VALUE_CHARS else f"{text[:_MAX_VALUE_CHARS]}…"
 
 
-def _spent(seconds: float, tokens: int, cost: float) -> str:
+def _spent_by(cycle: Cycle) -> str:
+    return _spent(cycle.seconds, cycle.tokens, cycle.cost, cycle.unpriced, cycle.estimated)
+
+
+def _spent(seconds: float, tokens: int, cost: float, unpriced: int = 0, estimated: int = 0) -> str:
     return (
         f"{seconds:,.3f} s"
         + (f", {tokens:,} tokens" if tokens else "")
-        + (f", cost {format_cost(cost)}" if cost else "")
+        + (f", cost {with_cost_mark(format_cost(cost), unpriced, estimated)}" if cost else "")
     )
 
 

@@ -303,10 +303,14 @@ def format_usage(usage: Usage) -> str:
 
 def marked_cost(usage: Usage) -> str:
     """Format the cost of a usage, and say if it leaves out calls or rests on estimated tokens."""
-    cost = format_money(usage.cost, usage.cost_usd)
-    if usage.unpriced:
+    return with_cost_mark(format_money(usage.cost, usage.cost_usd), usage.unpriced, usage.estimated)
+
+
+def with_cost_mark(cost: str, unpriced: int, estimated: int) -> str:
+    """Mark a formatted cost, given the numbers of its calls that have no price and that have estimated tokens."""
+    if unpriced:
         return f"at least {cost}"
-    return f"about {cost}" if usage.estimated else cost
+    return f"about {cost}" if estimated else cost
 
 
 def describe_stated_cost(stated_cost_usd: float, cost_usd: float) -> str:

@@ -43,6 +43,7 @@ class Cycle(msgspec.Struct, kw_only=True):
         interruption: Set if it failed while a service that it called was down or overloaded, or because the goal's
             budget ran out.
         seconds: The run time of its tasks.
+        unpriced, estimated: As in `Usage`.
         gain: The weighted change of the metric; positive is better.
         reward: The gain, minus the weighted time, tokens and cost.
         feedback: The values that have been reported for it, or None if its goal takes no feedback.
@@ -72,6 +73,8 @@ class Cycle(msgspec.Struct, kw_only=True):
     seconds: float = 0.0
     tokens: int = 0
     cost: float = 0.0
+    unpriced: int = 0
+    estimated: int = 0
     gain: float = 0.0
     reward: float = 0.0
     feedback: dict[str, float] | None = None

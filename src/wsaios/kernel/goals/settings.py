@@ -16,6 +16,7 @@ class TriedSetting(msgspec.Struct, frozen=True):
         cost: The mean cost of a trial.
         is_best: Whether it is the goal's best setting.
         seconds: The mean run time of a trial.
+        unpriced, estimated: As in `Usage`, for all of its trials.
     """
 
     actions: list[str]
@@ -28,6 +29,8 @@ class TriedSetting(msgspec.Struct, frozen=True):
     cost: float | None
     is_best: bool
     seconds: float | None = None
+    unpriced: int = 0
+    estimated: int = 0
 
 
 class ObservedMean(msgspec.Struct, frozen=True):

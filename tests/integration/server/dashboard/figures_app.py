@@ -34,7 +34,8 @@ async def book(context):
 
 
 @scheduler.handler()
-async def measure(level: int):
+async def measure(level: int, context):
+    context.used(tokens=1)
     return {"score": 1 + level / 1000}
 
 

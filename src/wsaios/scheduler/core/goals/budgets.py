@@ -62,3 +62,5 @@ class GoalBudgets:
 def _add(total: Progress | Cycle, spend: Spend) -> None:
     total.tokens += spend.tokens
     total.cost = (round(total.cost * BILLION) + spend.nanocost) / BILLION
+    total.unpriced += spend.unpriced
+    total.estimated += spend.estimated

@@ -9,7 +9,7 @@ import { pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { serverText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
-import { money } from "../lib/usage.js";
+import { costMark, costNotes, money } from "../lib/usage.js";
 import { badge, card, empty, facts, heading, itemHeading, link, note, pauseButton, table } from "../lib/widgets.js";
 import { directionText, parametersCard } from "./goal_parameters.js";
 
@@ -59,7 +59,7 @@ function settingsCard(goal, { settings, changed_at, outweighed, slower, measured
       [t("Failed"), (tried) => number(tried.failed), "number"],
       [t("Interrupted"), (tried) => number(tried.interrupted), "number"],
       [t("Mean score"), (tried) => scoreText(tried.score), "number"],
-      [t("Mean cost"), (tried) => (tried.cost === null ? number(null) : money(tried.cost)), "number"],
+      [t("Mean cost"), (tried) => (tried.cost === null ? number(null) : costMark(tried) + money(tried.cost)), "number"],
     ]),
     settings.length > SHOWN_SETTINGS && note(t("{0} more have lower rewards.", settings.length - SHOWN_SETTINGS)),
     settings.some((tried) => tried.interrupted > 0) &&
@@ -117,12 +117,13 @@ function summaryCard(goal, { scores_used, scores_stored }) {
       [t("Scores used"), scores_stored > 0 ? t("{0} of {1} stored", number(scores_used), number(scores_stored)) : null],
       [t("Awaiting feedback"), goal.awaiting_feedback],
       [t("Tokens"), spent("tokens", number)],
-      [t("Cost"), spent("cost", money)],
+      [t("Cost"), costMark(goal.spent) + spent("cost", money)],
       [t("Run time"), budget.seconds && spent("seconds", duration)],
       [t("Deadline"), deadline && moment(deadline)],
       [t("Best setting"), goal.best && setting(goal.best)],
       [t("Details"), serverText(goal.reason)],
     ),
+    ...costNotes(goal.spent).map((words) => note(words)),
     scores_used < scores_stored &&
       goal.options.sampler !== "thompson" &&
       note(
