@@ -36,7 +36,7 @@ class CrossValidation(msgspec.Struct, frozen=True):
 
     Attributes:
         disagreements: Up to five wrong answers: those with the highest margins, or without margins the first.
-        failed: The examples without an answer. They count as wrong.
+        failed: The examples without a result. Those whose answer was unusable count as wrong.
         ran: The examples that finished in this run rather than in an earlier one.
         usage: What the folds have used, including their earlier runs; None if they have used nothing.
     """
@@ -62,10 +62,12 @@ def cross_validation_of(run: FoldRun) -> CrossValidation | None:
         for number, (prompt, label) in fold.examples.items():
             row = run.results[number]
             margin = row.outcome.margin
-            is_right = score.add(label, row.value, failed=row.error is not None, margin=margin)
             if row.error is not None:
                 errors.append(one_line(row.error))
-            elif not is_right:
+            if row.outcome.unanswered:
+                continue
+            is_right = score.add(label, row.value, failed=row.error is not None, margin=margin)
+            if row.error is None and not is_right:
                 answer = as_text(grader.shown(grader.answer(row.value)))
                 disagreements.append(Disagreement(number, prompt, as_text(grader.shown(label)), answer, margin))
     if (accuracy := score.accuracy()) is None:
@@ -97,10 +99,10 @@ def estimate_lines(validation: CrossValidation | None, *, quiet: bool = False, w
         yield WHEN_IT_HOLDS
         yield from disagreement_lines(validation.disagreements, "the model")
         if validation.usage is not None:
-            earlier = "" if validation.ran == accuracy.rows else ", earlier runs included"
+            earlier = "" if validation.ran >= accuracy.rows else ", earlier runs included"
             yield f"further usage of the folds: {format_usage(validation.usage)}{earlier}"
     if validation.failed:
-        problem = f"the estimate counts {amount(validation.failed, 'failed example')} as wrong"
+        problem = f"{amount(validation.failed, 'failed example')}, of which the estimate counts only unusable answers"
         remedy = "to ask again, add " + option("retry_failed", value=True)
         yield f"warning: {problem}; " + remedy + f"; the first error: {validation.first_error}"
 

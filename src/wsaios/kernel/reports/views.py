@@ -206,6 +206,8 @@ class RowResult(msgspec.Struct, frozen=True):
         margin: As in `ModelOutput`.
         handler: In a batch with several stages, the one at which the row ended without a result; otherwise empty.
         omitted_fields: Whether the model left out one of the batch's `fields`, which became null.
+        unanswered: Whether it ended without an answer, as opposed to one that was unusable or that a later stage's
+            function rejected.
     """
 
     row: int
@@ -222,6 +224,7 @@ class RowResult(msgspec.Struct, frozen=True):
     handler: str = ""
     omitted_fields: bool = False
     margin: float | None = None
+    unanswered: bool = False
 
 
 BLANK_PROMPT: Final = "blank"

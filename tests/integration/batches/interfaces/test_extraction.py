@@ -15,7 +15,7 @@ import pydantic
 import pytest
 
 import wsaios
-from tests.acceptance.model_service import chat, error
+from tests.acceptance.model_service import chat
 from tests.integration.batches.interfaces.ways import CONFIG
 from wsaios.cli.application import build_app
 from wsaios.kernel.errors import InvalidInput
@@ -401,7 +401,7 @@ def test_a_class_completes_or_rejects_answers_without_a_further_call(provider, c
 
 @pytest.mark.slow
 def test_an_upload_takes_fields_and_several_expected_columns(server, provider):
-    provider.script = lambda request: error(400, "no") if bill_number(request) == 3 else answer(request)
+    provider.script = lambda request: chat("", "content_filter") if bill_number(request) == 3 else answer(request)
     table = pd.DataFrame(
         {"text": list(TEXTS.values()), "title": ["Nord", "Sud", "x"], "tags": ["cups; tea", "none", ""]}
     )

@@ -142,10 +142,10 @@ def test_a_cap_in_the_folds_leaves_the_results_written(command):
     assert "nothing was run" in command(*f"{RUN} --model chat".split())
 
 
-def test_a_failed_example_counts_as_wrong_until_it_is_asked_again(provider, capsys):
+def test_a_failed_example_is_left_out_until_it_is_asked_again(provider, capsys):
     provider.script = lambda request: error(400, "not n1") if text_of(request) == "n1" else answer(request)
     label(quiet=True)
-    assert re.search(r"9 of the 11 examples.*\n.*1 failed example.*not n1", capsys.readouterr().err)
+    assert re.search(r"9 of the 10 examples.*\n.*1 failed example.*not n1", capsys.readouterr().err)
     provider.script = answer
     provider.requests.clear()
     label(retry_failed=True)

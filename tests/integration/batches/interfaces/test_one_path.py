@@ -30,7 +30,7 @@ TICKETS = [
     ("f", " ", "other"),
     ("g", "Beyond the limit", "food"),
 ]
-ROWS = [("a", "food", True), ("b", "wait", True), ("c", "food", False), ("e", None, False), ("f", "food", False)]
+ROWS = [("a", "food", True), ("b", "wait", True), ("c", "food", False), ("e", None, None), ("f", "food", False)]
 NOTES = [
     "in 1 row, 'kind' has a value that is not a label, such as 'other'",
     "tickets.xlsx: read the sheet 'Tickets', not 'Read me'",
@@ -39,9 +39,8 @@ NOTES = [
 ]
 GRADES = [
     "labels: food 3, wait 1",
-    "accuracy: 40.0% (95% interval: 11.8% to 76.9%), 2 of the 5 rows with an expected answer",
+    "accuracy: 50.0% (95% interval: 15.0% to 85.0%), 2 of the 4 rows with an expected answer",
     "  1 row: expected wait, got food",
-    "  1 row: expected food, failed",
     "  1 row: expected other, got food",
     "projected cost of all 6 rows: about 0.09 for 54 tokens (at the average of 4 paid rows)",
 ]
@@ -222,11 +221,11 @@ def test_an_uploaded_row_that_cannot_be_read_fails_alone_and_is_not_estimated(fo
 def test_wrong_rows_are_listed_with_their_text_a_page_at_a_time(request, options):
     upload = Upload(request, options)
     path, _ = upload.finished()
-    first = upload.http.get(f"{path}/wrong", params={"limit": 2}).json()
+    first = upload.http.get(f"{path}/wrong", params={"limit": 1}).json()
     rest = upload.http.get(f"{path}/wrong", params={"cursor": first["next"]}).json()
-    assert (len(first["items"]), rest["next"]) == (2, None)
+    assert (len(first["items"]), rest["next"]) == (1, None)
     found = [(row["row"], row["text"], row["expected"], row["answer"]) for row in first["items"] + rest["items"]]
-    assert found == [(3, "2024", "wait", "food"), (5, "Refuse this", "food", None), (6, "", "other", "food")]
+    assert found == [(3, "2024", "wait", "food"), (6, "", "other", "food")]
     ungraded, _ = upload.finished(upload.form | {"expect": ""})
     assert upload.http.get(f"{ungraded}/summary").json()["accuracy"] is None
     assert upload.http.get(f"{ungraded}/wrong").status_code == 409
@@ -240,7 +239,7 @@ def test_the_trials_of_a_file_are_listed_and_one_runs_on_all_rows_without_paying
     other, chosen = upload.http.get("/trials", params={"digest": digest}).json()["items"]
     assert (chosen["handler"], chosen["prompt"]) == ("model/chat", options["prompt"])
     assert [each["summary"]["projection"]["cost"] for each in (chosen, other)] == [0.09, None]
-    assert chosen["summary"]["accuracy"]["share"] == 0.4
+    assert chosen["summary"]["accuracy"]["share"] == 0.5
     before = len(provider.requests)
     path, _ = upload.finished(chosen["form"])
     summary = upload.http.get(f"{path}/summary").json()

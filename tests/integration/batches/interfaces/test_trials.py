@@ -82,14 +82,14 @@ def test_a_larger_sample_and_the_full_run_pay_only_for_new_rows(run, provider):
     assert "--sample 5 shrinks it" in run("--sample", "5", status=2)
 
 
-def test_a_failed_row_counts_as_wrong_and_keeps_its_number(run, batch, provider):
+def test_a_row_without_an_answer_is_not_graded_and_keeps_its_number(run, batch, provider):
     failing = f"row {DRAWN[-1]}"
     provider.script = lambda request: error(400, "no") if failing in str(request.body) else chat("odd")
     summary = run("--sample", "5", "--expect", "kind", "--keep-failed", "--id", "key", "--json", status=1)
-    correct = [each % 2 == 1 for each in DRAWN[:-1]] + [False]
-    assert [row["correct"].lower() for row in read("trial.csv")] == [str(each).lower() for each in correct]
-    assert (summary["accuracy"]["rows"], summary["accuracy"]["correct"]) == (5, sum(correct))
-    assert {(each["expected"], each["answer"]) for each in summary["accuracy"]["confusions"]} > {("even", "odd")}
+    correct = [each % 2 == 1 for each in DRAWN[:-1]]
+    assert [row["correct"].lower() for row in read("trial.csv")] == [*(str(each).lower() for each in correct), ""]
+    assert (summary["accuracy"]["rows"], summary["accuracy"]["correct"]) == (4, sum(correct))
+    assert {(each["expected"], each["answer"]) for each in summary["accuracy"]["confusions"]} == {("even", "odd")}
     (in_file,), (listed,) = read("trial.errors.csv"), batch("errors", summary["id"], "--json")
     assert (in_file["id"], int(in_file["row"])) == (listed["id"], listed["row"]) == (f"k{DRAWN[-1]}", DRAWN[-1])
     batch("export", summary["id"], "--out", "export.csv", "--keep-columns")

@@ -552,7 +552,7 @@ def test_a_workbook_goes_through_graded_trials_to_a_download(page, key, provider
 def test_a_matrix_of_many_labels_keeps_the_confused_ones_and_counts_failed_rows(served, page, key, provider):
     def reply(request):
         label = re.search(r"about (\w+_\d+)", request.body["messages"][-1]["content"])[1]
-        return error(400, "Invalid prompt") if label.endswith("13") else chat(label.replace("15", "14"))
+        return chat("", "content_filter") if label.endswith("13") else chat(label.replace("15", "14"))
 
     provider.script = reply
     labels = [f"a_long_name_of_the_topic_{n}" for n in range(1, 16)]
@@ -573,7 +573,7 @@ def test_several_labels_of_a_row_are_listed_and_each_is_graded(page, key, provid
 
     def reply(request):
         labels = answers.get(number_in(request))
-        return error(400, "Invalid prompt") if labels is None else chat(json.dumps({"labels": labels}))
+        return chat("", "content_filter") if labels is None else chat(json.dumps({"labels": labels}))
 
     provider.script = reply
     (tmp_path / "in.csv").write_text("prompt,topics\norder 1,price; taste\norder 2,price\norder 3,none\norder 4,none\n")

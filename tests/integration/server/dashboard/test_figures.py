@@ -8,7 +8,7 @@ from threading import Event
 
 import pytest
 
-from tests.acceptance.model_service import error
+from tests.acceptance.model_service import chat, error
 from tests.acceptance.two_models import answer
 from tests.integration.server.dashboard.pages import ENGLISH, expect, open_form, open_page, press, shows_state
 from tests.integration.server.service.helpers import finished, ok, submit, unique
@@ -184,6 +184,34 @@ def test_a_cancelled_trial_is_graded_on_its_answers(served, page, key, provider,
     assert fits(page)
 
 
+def test_a_row_without_an_answer_is_not_graded_but_an_unusable_answer_is_wrong(served, key, provider, tmp_path):
+    replies = {"order 0": error(400, "no"), "order 1": chat("neither")}
+    provider.script = lambda request: (
+        next((reply for text, reply in replies.items() if re.search(rf"{text}\b", str(request.body))), None)
+        or answer(request)
+    )
+    http = served.client(key)
+    batch = upload(http, numbers_file(tmp_path), {"max_attempts": 1}, limit=10)
+    assert finished(http, f"/batches/{batch}")["ended"] == {"succeeded": 8, "failed": 2}
+    accuracy = ok(http.get(f"/batches/{batch}/summary"))["accuracy"]
+    assert (accuracy["correct"], accuracy["rows"]) == (8, 9)
+    assert [row["row"] for row in ok(http.get(f"/batches/{batch}/wrong"))["items"]] == [2]
+
+
+def test_the_list_of_trials_follows_what_others_do(served, page, key, tmp_path):
+    http = served.client(key)
+    file = numbers_file(tmp_path)
+    finished(http, f"/batches/{upload(http, file, sample=2)}")
+    open_form(page, key)
+    page.get_by_label("File", exact=True).set_input_files(file)
+    expect(fact(page, "Succeeded")).to_have_text("2 / 2")
+    other = upload(http, file, sample=3)
+    expect(page.locator("#trials tbody tr")).to_have_count(2)
+    finished(http, f"/batches/{other}")
+    assert http.delete(f"/batches/{other}").is_success
+    expect(page.locator("#trials tbody tr")).to_have_count(1)
+
+
 def test_a_trial_at_its_cap_says_how_many_rows_it_has_answered(served, page, key, tmp_path):
     http = served.client(key)
     file = numbers_file(tmp_path)
@@ -225,13 +253,15 @@ def test_a_cost_that_leaves_out_calls_is_a_lower_bound_on_every_page(served, pag
         expect(page.locator("main")).to_contain_text("≥ 0.0090 USD")
 
 
-def test_close_scores_have_enough_digits_to_differ(served, page):
+def test_a_goal_has_enough_digits_for_close_scores_and_marks_its_costs(served, page):
     until(lambda: ok(served.http.get("/goals"))["items"][0]["cycles"] == 30)
     open_page(page, ADMIN_KEY, f"#/goals/{ok(served.http.get('/goals'))['items'][0]['id']}")
     means = page.locator(".parameter tbody td:nth-child(3)")
     expect(means).to_have_count(3)
     assert sorted(means.all_inner_texts()) == ["1.001", "1.003", "1.004"]
     assert fits(page)
+    expect(fact(page, "Cost")).to_contain_text("≥ ")
+    expect(page.locator("section", has_text="Settings tried").locator("tbody tr").first).to_contain_text("≥ ")
     format_all = "async scores => scores.map((await import('./lib/format.js')).scoreFormat(scores))"
     assert page.evaluate(format_all, [1000000.1, 1000000.2, 0.1 + 0.2]) == ["1,000,000.1", "1,000,000.2", "0.3"]
 

@@ -28,6 +28,7 @@ from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
 from wsaios.scheduler.service.waiting.wait import WaitService
 
+_BAD_ANSWERS: Final = frozenset({"UnusableAnswer", "SchemaMismatch"})
 _SUCCEEDED: Final = State.SUCCEEDED.word
 _PAGE_BYTES: Final = 8 << 20
 _ARGUMENT_BYTES: Final = 4 << 20
@@ -66,7 +67,12 @@ def _row_result(
         failure = outcome.failure or Failure("", body.reason or "")
         # `then` has the stages that the row has not reached.
         stage = stages[-1 - len(body.then)] if len(stages) > 1 else ""
-        return RowResult(row, name, State(outcome.state).word, result, failure, thinking=body.thinking, handler=stage)
+        is_in_later_function = len(body.then) < len(stages) - 1 and not stage.startswith(MODEL)
+        is_rejected = outcome.state == State.FAILED and (failure.kind in _BAD_ANSWERS or is_in_later_function)
+        state = State(outcome.state).word
+        return RowResult(
+            row, name, state, result, failure, thinking=body.thinking, handler=stage, unanswered=not is_rejected
+        )
     spend = body.spend or NOTHING
     model = ""
     if cheap_model is not None:

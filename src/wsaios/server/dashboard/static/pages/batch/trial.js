@@ -3,7 +3,7 @@ import { get, items, post } from "../../lib/api.js";
 import { h, update } from "../../lib/dom.js";
 import { number, shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
-import { followUntilFinished } from "../../lib/live.js";
+import { followUntilFinished, poll } from "../../lib/live.js";
 import { showError } from "../../lib/notice.js";
 import { ownTenant } from "../../lib/roles.js";
 import { unsuccessful } from "../../lib/samples.js";
@@ -94,7 +94,7 @@ function comparison(form, trials, shown, { show, runAll }) {
       (words) => words && h("div", { class: "clamp asked" }, shortened(words, 400)),
     ),
   ];
-  // Failed rows count as wrong, so they explain a low accuracy.
+  // The accuracy leaves out rows without an answer, so their number stands beside it.
   const rows = ({ summary }) => [
     h("span", {}, summary.finished && !summary.ended.cancelled ? number(summary.rows) : doneText(summary)),
     summary.ended.cancelled > 0 && h("small", {}, badge("cancelled")),
@@ -142,9 +142,13 @@ export function trialBoard(signal, { runAll, onRunning }) {
   async function reload() {
     const asked = digest;
     const found = asked ? await items("/trials", { digest: asked }) : [];
-    if (asked === digest) trials = found;
+    // Drawing the same list again would take the focus from its buttons.
+    if (asked !== digest || JSON.stringify(found) === JSON.stringify(trials)) return;
+    trials = found;
     draw();
   }
+  // Others may start, finish or delete a trial of this file.
+  poll(signal, reload).catch(showError);
   /** Show one trial, or none. This returns when the trial has finished or paused, or another one is shown. */
   async function show(id) {
     following.abort();
