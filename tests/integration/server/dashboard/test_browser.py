@@ -584,7 +584,7 @@ def test_several_labels_of_a_row_are_listed_and_each_is_graded(page, key, provid
     page.get_by_label("Column of expected answers").fill("topics")
     press(page, "Try 10 rows")
     expect(page.locator("#trials tbody tr")).to_contain_text("Labels: price; taste4Failed (1)25.0%")
-    expect(page.locator(".rows td.answer")).to_have_text(["price; taste", "(none)", "taste", re.compile("Invalid")])
+    expect(page.locator(".rows td.answer")).to_have_text(["price; taste", "(none)", "taste", re.compile("filter")])
     expect(page.locator(".matrix tr")).to_have_text(["LabelRightly givenMissedWrongly given", "price110", "taste101"])
     expect(page.locator(".wrong-rows tbody tr").first).to_have_text("2order 2price(none)")
     expect(card(page, "Figures by label")).to_contain_text("Always answering “(none)”")
