@@ -55,6 +55,22 @@ def test_an_admin_sets_changes_and_removes_a_limit_beside_its_cost(served, page,
     assert limits_seen_by(served.http)[on]["stored"] is None
 
 
+def test_a_limit_above_the_adaptive_one_is_refused_and_one_below_it_bounds_both(served, page):
+    on = "handler:model/big"
+    most = limits_seen_by(served.http)[on]["limit"]["learn"]["most"]
+    open_page(page, ADMIN_KEY, "#/limits")
+    press(page, f"Change the limit on {on}")
+    calls = page.get_by_label("Calls at once")
+    expect(calls).to_have_accessible_description(f"At most {most}. To allow more, change its declaration.")
+    calls.fill(str(most + 1))
+    press(page, "Save")
+    assert calls.evaluate("input => input.validity.rangeOverflow")
+    calls.fill("2")
+    press(page, "Save")
+    expect(page.locator("tr", has_text=on)).to_contain_text("0 / 2 calls at once (adaptive)")
+    store(served, {"on": on})
+
+
 def test_an_admin_sets_and_removes_a_budget_beside_what_was_spent(served, page):
     tenant = unique("b")
     http = served.client(served.new_key(tenant, "submitter"))

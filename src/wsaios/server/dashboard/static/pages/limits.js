@@ -23,25 +23,29 @@ function bounds({ limit, running, used, allowed, is_shared }) {
     Object.entries(limit.rates).map(([unit, rate]) =>
       meter(t("{0} per {1}", t(unit), duration(rate.per_s)), used[unit], rate.amount),
     ),
-    allowed !== null && meter(t("calls at once (adaptive)"), running.tasks, allowed),
+    allowed !== null &&
+      meter(t("calls at once (adaptive)"), running.tasks, Math.min(allowed, limit.running.tasks ?? allowed)),
   ];
 }
 
-const numberField = (label, name, value, attributes) =>
-  field(label, "input", { type: "number", name, min: 0, step: "any", value, ...attributes });
+const numberField = (label, name, value, attributes, hint) =>
+  field(label, "input", { type: "number", name, min: 0, step: "any", value, ...attributes }, hint);
 
 const storedLimit = ({ limit, stored }) => stored ?? { on: limit.on, running: {}, rates: {} };
 
 /** Return the fields of a limit. They hold only stored amounts, so that saving does not copy what a model declares. */
 function limitFields(view) {
   const stored = storedLimit(view);
-  const { running, rates } = view.limit;
-  const amountField = (label, name, own, effective, step = "any") => {
+  const { running, rates, learn } = view.limit;
+  const amountField = (label, name, own, effective, attributes, hint) => {
     const placeholder = own !== undefined ? t("Default") : effective ? t("Default: {0}", effective) : t("No limit");
-    return numberField(label, name, own, { placeholder, step });
+    return numberField(label, name, own, { placeholder, ...attributes }, hint);
   };
+  // No more calls run than an adaptive limit allows, so a higher number would have no effect.
+  const max = learn?.most;
+  const maxHint = max && t("At most {0}. To allow more, change its declaration.", number(max));
   return [
-    amountField(t("Calls at once"), "tasks", stored.running.tasks, running.tasks, 1),
+    amountField(t("Calls at once"), "tasks", stored.running.tasks, running.tasks, { step: 1, max }, maxHint),
     Object.entries(rateLabels()).map(([unit, label]) =>
       fieldRow(
         amountField(label, unit, stored.rates[unit]?.amount, rates[unit]?.amount),
