@@ -82,6 +82,18 @@ def test_a_larger_sample_and_the_full_run_pay_only_for_new_rows(run, provider):
     assert "--sample 5 shrinks it" in run("--sample", "5", status=2)
 
 
+def test_an_answer_that_a_later_function_raises_on_is_wrong(provider):
+    def check(answer):
+        if answer == "even":
+            raise ValueError(answer)
+        return answer
+
+    replies = {"1": error(400, "no"), "2": chat("even"), "3": chat("odd")}
+    provider.script = lambda request: replies[request.body["messages"][-1]["content"].split()[2]]
+    results = wsaios.map(rows()[:3], **OPTIONS, then=check, expect="kind", max_attempts=1, quiet=True)
+    assert [row["correct"] for row in results] == [None, False, True]
+
+
 def test_a_row_without_an_answer_is_not_graded_and_keeps_its_number(run, batch, provider):
     failing = f"row {DRAWN[-1]}"
     provider.script = lambda request: error(400, "no") if failing in str(request.body) else chat("odd")

@@ -193,6 +193,17 @@ async def test_why_limits_and_policy_name_no_other_tenant(service):
     assert (await a.order_by()).fair.weights == {"a": 2}
 
 
+async def test_a_tenant_sees_only_the_limits_that_can_hold_its_work(service):
+    subjects = ["handler:hold", "handler:wsaios.api", "key:a:db", "key:b:db", "key:hold", "tenant:*", "tenant:b"]
+    await service.root.limit(*(Limit(on, {"tasks": 1}) for on in subjects))
+    for user, shared, own in (
+        (service.a, ["handler:hold", "tenant:*"], ["key:a:db"]),
+        (service.b, ["handler:hold"], ["key:b:db", "tenant:b"]),
+    ):
+        seen = {view.limit.on: view.is_shared for view in await user.limit()}
+        assert seen == dict.fromkeys(shared, True) | dict.fromkeys(own, False)
+
+
 async def test_a_tenant_cannot_replace_what_a_handler_declares_for_limits(service):
     service.scheduler.add_handler("big", echo, resources={"cpu": 4}, costs={"tokens": 9}, concurrency_key="db")
     for option in ({"resources": {}}, {"costs": {"tokens": 0}}, {"concurrency_key": "x"}, {"concurrency_limit": 9}):

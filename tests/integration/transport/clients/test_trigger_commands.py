@@ -116,6 +116,15 @@ def test_a_backfill_is_previewed_started_and_cancelled(owner: Owner, here: str) 
     assert read(*backfill, "--cancel") == {"times": ["2026-02-02T03:00:00Z", "2026-02-03T03:00:00Z"]}
 
 
+def test_a_backfill_skips_successes_only_if_asked_to(owner: Owner, here: str) -> None:
+    told("trigger", "add", "shout", "--cron", "0 3 * 2 *", "--args", '{"text": "a"}')
+    backfill = ("trigger", "backfill", "shout", "--from", "2026-02-01")
+    told(*backfill)
+    until(lambda: read("trigger", "list")[0]["history"][0]["outcome"] == "succeeded")
+    assert read(*backfill, "--to", "2026-02-02", "--skip-succeeded", "--dry-run") == {"times": ["2026-02-02T03:00:00Z"]}
+    assert read(*backfill) == {"times": ["2026-02-01T03:00:00Z"]}
+
+
 def test_the_list_of_runs_can_show_the_date_of_a_backfilled_run(owner: Owner, here: str) -> None:
     steps = [{"id": "approve", "wait_for": {"event": "go"}}]
     with Client(here) as client:

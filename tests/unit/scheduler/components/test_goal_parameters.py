@@ -95,3 +95,11 @@ def test_a_report_counts_the_scores_that_it_leaves_out(sampler, used, left_out):
     shown = "\n".join(setting_lines(goal, tried))
     assert f"use {used} of 300 stored scores" in shown
     assert ("thompson" in shown) == bool(left_out)
+
+
+@pytest.mark.parametrize("calls, mark", [({"unpriced": 1}, "at least 0.5"), ({"estimated": 1}, "about 0.5")])
+def test_a_mean_cost_is_marked_if_that_of_any_trial_is(calls, mark):
+    goals = GoalQueue()
+    goal = goals.get(goals.add("Write", metric="result", strategies=[{"actions": ["write"]}]))
+    cycles = [Cycle(number=1, actions=["write"], value=1, cost=1), Cycle(number=2, actions=["write"], value=1, **calls)]
+    assert mark in "\n".join(setting_lines(goal, tried_settings(goal, cycles)))
