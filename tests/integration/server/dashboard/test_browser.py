@@ -722,12 +722,12 @@ def test_the_form_can_answer_each_refusal_of_a_workbook(page, key, tmp_path, chi
 
 
 def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path):
-    (tmp_path / "in.csv").write_bytes("prompt\nGrüße\n".encode("cp1252") + b"\x81\n")
+    (tmp_path / "in.csv").write_bytes("prompt\nBardzo miła obsługa\n".encode("cp1250"))
     open_form(page, key)
     page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
-    expect(page.locator("#first-rows .error")).to_contain_text("encoding")
-    page.get_by_label("Encoding").fill("latin-1")
-    expect(page.locator("#first-rows td").first).to_have_text("Grüße")
+    expect(page.locator("#first-rows .error")).to_contain_text("Encoding")
+    page.get_by_label("Encoding").fill("cp1250")
+    expect(page.locator("#first-rows td").first).to_have_text("Bardzo miła obsługa")
 
 
 def test_the_form_answers_the_refusals_of_an_encoding_and_of_braces(page, key, tmp_path):
