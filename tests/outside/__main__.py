@@ -155,7 +155,8 @@ def main():
             configure(folder, url)
             found = batch_problems(folder)
             found += agent_problems(name, folder / "agents", url)
-            found += stored_chat_problems(folder, url)
+            if name == "llama.cpp":  # only that server gets a chat template with tools
+                found += stored_chat_problems(folder, url)
             found += own_server_problems(name, folder / "own", url)
             found += suite_problems(langchain_results(name, folder, url, whole=arguments.all))
         problems += [f"{name}: {each}" for each in found]
