@@ -9,7 +9,7 @@ from wsaios.inference.serving.cache import AnswerCache
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 INPUTS = [ModelInput([{"role": "user", "content": "tea"}])]
-ATTEMPTS = [SimpleNamespace(tenant="a", batch=0, task=1, fresh=False)]
+ATTEMPTS = [SimpleNamespace(tenant="a", batch=0, task=1, started_by=(), fresh=False)]
 
 
 @pytest.mark.parametrize("finish_reason, expected", [("stop", "first"), ("error", "second"), ("unheard of", "second")])
