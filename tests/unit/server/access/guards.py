@@ -21,6 +21,7 @@ class Guarded:
         status = SimpleNamespace(tenant="a", ended={"succeeded": 4, "failed": 2, "cancelled": 1})
         self.answers = {
             requests.OverviewOf: self.overview,
+            requests.AddGoal: {"id": "goal"},
             **dict.fromkeys([requests.SubmitOne, requests.SendMessage, requests.RunStart, requests.BatchOpen], 1),
             **dict.fromkeys([requests.StatusOf, requests.BatchStatusOf, requests.RunStatus], status),
             **dict.fromkeys([requests.BatchFind, requests.BatchResume, requests.BatchSeal], self.batch),
