@@ -100,6 +100,7 @@ def test_a_file_becomes_a_batch(http, name, content, fields):
     notes = {"notes": batch["notes"]} if "notes" in batch else {}
     meta = ok(http.get(f"/batches/{batch['id']}"))["meta"]
     meta.pop("input_style", None)  # test_download_style.py checks its effect
+    assert len(meta.pop("file_digest")) == 64
     assert meta == {"name": "mine", "file": name} | notes
 
 
