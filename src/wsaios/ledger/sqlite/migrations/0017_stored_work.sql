@@ -73,8 +73,8 @@ SELECT 'owners.missing', 'model_cache', max(expires_us), x'' FROM record WHERE c
 ON CONFLICT DO NOTHING;
 
 -- The failed, expired and lost tasks that are steps (`Body.is_step`), which the overview counts apart.
-CREATE INDEX outcome_step ON outcome (shard)
+CREATE INDEX IF NOT EXISTS outcome_step ON outcome (shard)
 WHERE state IN (7, 9, 10) AND (body ->> '$[16]' IS NOT NULL OR body ->> '$[26][8]' > 0);
 
 -- Counts and lists of the tasks that did not succeed. A task that succeeds costs no entry here.
-CREATE INDEX outcome_by_state ON outcome (state, shard) WHERE state <> 6;
+CREATE INDEX IF NOT EXISTS outcome_by_state ON outcome (state, shard) WHERE state <> 6;
