@@ -3,6 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 from weakref import WeakSet
 
@@ -126,6 +127,10 @@ class Stopping:
         self._cleaning_tasks |= cancelled
         tasks = self._branches if has_returned else self._cleaning_tasks
         awaited = {task for task in tasks if not task.done()}
+        if self._status.cancelled:
+            # From Python 3.13, a cancelled `TaskGroup` that raises its tasks' errors cancels the next await too.
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(0)
         if self._status.cancelled or self._status.active:
             await let_others_react()
         while running := {task for task in tasks if not task.done()} - {asyncio.current_task()}:
