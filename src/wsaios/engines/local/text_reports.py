@@ -3,13 +3,10 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final
 
 from wsaios.engines.invoke.execution import Key
 from wsaios.kernel.ports.engine import Attempt, ProgressReport
-from wsaios.kernel.tasks.live_text import LiveText, Position, TextPiece
-
-_INTERVAL_S: Final = 0.04
+from wsaios.kernel.tasks.live_text import LiveText, Position, TextPiece, gap_s
 
 
 @dataclass(slots=True)
@@ -28,6 +25,7 @@ class TextReports:
         self._report = report
         self._changed: set[Key] = set()
         self._timer: asyncio.TimerHandle | None = None
+        self._next_s = 0.0
 
     def add(self, attempt: Attempt, pieces: Sequence[TextPiece]) -> None:
         """Report these pieces now, or with the next report if one was sent recently."""
@@ -38,7 +36,11 @@ class TextReports:
         for piece in pieces:
             text.add(piece if piece.name in text else TextPiece(piece.name, piece.text, restart=True))
         self._changed.add(key)
-        if self._timer is None:
+        if self._timer is not None:
+            return
+        if self._loop.time() < self._next_s:
+            self._timer = self._loop.call_at(self._next_s, self._report_changed)
+        else:
             self._report_changed()
 
     def end(self, keys: Sequence[Key]) -> None:
@@ -54,7 +56,8 @@ class TextReports:
         return [self._take(key) for key in self.written]
 
     def _report_changed(self) -> None:
-        self._timer = self._loop.call_later(_INTERVAL_S, self._report_changed) if self._changed else None
+        self._timer = None
+        self._next_s = self._loop.time() + gap_s(len(self.written))
         self._report([self._take(key) for key in list(self._changed)])
 
     def _take(self, key: Key) -> ProgressReport:

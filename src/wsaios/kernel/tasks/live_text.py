@@ -5,6 +5,7 @@ from typing import Annotated, Final, NamedTuple
 from zlib import crc32
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.kernel.models.answer_text import answer_text
 
@@ -13,6 +14,9 @@ LEADER_BYTES: Final = 64 << 20
 PART_BYTES: Final = 512
 """What each part counts towards those limits, in addition to its text."""
 UNKNOWN_TASK: Final = "unknown"
+_MIN_GAP_S: Final = 0.01
+_MAX_GAP_S: Final = 0.1
+_GAP_PER_STREAM_S: Final = 0.0004
 
 
 class TextPiece(msgspec.Struct, frozen=True):
@@ -53,6 +57,32 @@ class TextPage(msgspec.Struct, frozen=True, array_like=True):
     cursor: TextCursor
     pieces: list[TextPiece] = []
     state: str = ""
+
+
+class UnreadText:
+    """The pages that a reader has yet to take, as one. A part's pieces are joined, so they never outgrow its text."""
+
+    def __init__(self, cursor: TextCursor) -> None:
+        self.cursor = cursor
+        self._pieces: dict[str, TextPiece] = {}
+        self._state = ""
+
+    def add(self, page: TextPage) -> None:
+        """Add the page that follows `cursor`."""
+        self.cursor = page.cursor
+        self._state = page.state
+        for piece in page.pieces:
+            earlier = self._pieces.get(piece.name)
+            if earlier is None or piece.restart:
+                self._pieces[piece.name] = piece
+            else:
+                self._pieces[piece.name] = replace(piece, text=earlier.text + piece.text, restart=earlier.restart)
+
+    def take(self) -> TextPage:
+        """Return what was added since the last call."""
+        page = TextPage(self.cursor, list(self._pieces.values()), self._state)
+        self._pieces.clear()
+        return page
 
 
 class _Part(msgspec.Struct):
@@ -126,6 +156,11 @@ class LiveText:
         else:
             self.size_bytes += PART_BYTES
         self._parts[name] = _Part(bytearray())
+
+
+def gap_s(stream_count: int) -> float:
+    """Return the least time between two reports of text. More streams wait longer, which bounds their cost."""
+    return min(max(_MIN_GAP_S, stream_count * _GAP_PER_STREAM_S), _MAX_GAP_S)
 
 
 def answer_piece(name: str, result: bytes) -> TextPiece:

@@ -1,43 +1,39 @@
-"""Follow the live text of many tasks with shared requests, because on PostgreSQL each request costs several queries."""
+"""Follow the live text of many tasks with shared requests, which are answered as soon as there is new text."""
 
 import asyncio
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from secrets import randbits
 from typing import Final
-
-from msgspec.structs import replace
 
 from wsaios.kernel.errors import LedgerOwned, LedgerUnavailable, NoOwner, UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.kernel.tasks.live_text import UNKNOWN_TASK, TextCursor, TextPage, TextPiece
+from wsaios.kernel.tasks.live_text import UNKNOWN_TASK, TextCursor, TextPage, UnreadText, gap_s
 from wsaios.scheduler.requests import MAX_LIST, ReadTexts
 
 Send = Callable[[ReadTexts], Awaitable[list[TextPage | None]]]
-_INTERVAL_S: Final = 0.1
 _WAIT_S: Final = 5.0
+_IDLE_S: Final = 1.0
 _MAX_OUTAGE_S: Final = 60.0
 _RETRY_S: Final = 0.25
 
 
 class _Reader:
-    """What one reader has not taken yet. A part's pieces are joined, so they never outgrow the task's text."""
+    """What one reader has not taken yet."""
 
     def __init__(self, task: int) -> None:
-        self.cursor = TextCursor(task)
-        self._unread: dict[str, TextPiece] = {}
-        self._state = ""
+        # No leader has this id. It keeps a transport that reads ahead from taking this reader for one that has left.
+        self.unread = UnreadText(TextCursor(task, leader=randbits(48)))
         self._error: Exception | None = None
         self._answered = asyncio.Event()
+        self._answered_s = time.monotonic()
 
-    def put(self, page: TextPage) -> None:
-        self.cursor = page.cursor
-        self._state = page.state
-        for piece in page.pieces:
-            earlier = self._unread.get(piece.name)
-            if earlier is None or piece.restart:
-                self._unread[piece.name] = piece
-            else:
-                self._unread[piece.name] = replace(piece, text=earlier.text + piece.text, restart=earlier.restart)
+    def put(self, page: TextPage | None, now_s: float) -> None:
+        if page is not None:
+            self.unread.add(page)
+        elif now_s - self._answered_s < _IDLE_S:
+            return
+        self._answered_s = now_s
         self._answered.set()
 
     def fail(self, error: Exception) -> None:
@@ -49,19 +45,19 @@ class _Reader:
         self._answered.clear()
         if self._error is not None:
             raise self._error
-        if self._state == UNKNOWN_TASK:
-            raise UnknownTask(encode(self.cursor.task))
-        page = TextPage(self.cursor, list(self._unread.values()), self._state)
-        self._unread.clear()
+        page = self.unread.take()
+        if page.state == UNKNOWN_TASK:
+            raise UnknownTask(encode(page.cursor.task))
         return page
 
 
 class _Poller:
-    """Sends one request per interval for all the readers of an event loop that have none in progress."""
+    """Sends one request for all the readers of an event loop that have none in progress."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, send: Send, min_gap_s: float) -> None:
         self.readers: set[_Reader] = set()
         self._send = send
+        self._min_gap_s = min_gap_s
         self._due: list[_Reader] = []
         self._requests: set[asyncio.Task[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -81,7 +77,8 @@ class _Poller:
         due = [reader for reader in self._due if reader in self.readers]
         self._due = []
         self._timer = None
-        self._next_s = time.monotonic() + _INTERVAL_S
+        # Half of the writers' gap, so that a request is usually waiting when their next report comes.
+        self._next_s = time.monotonic() + max(self._min_gap_s, gap_s(len(self.readers)) / 2)
         for start in range(0, len(due), MAX_LIST):
             request = asyncio.create_task(self._poll(due[start : start + MAX_LIST]), name="wsaios-read-texts")
             self._requests.add(request)
@@ -89,13 +86,14 @@ class _Poller:
 
     async def _poll(self, readers: list[_Reader]) -> None:
         try:
-            pages = await self._read([reader.cursor for reader in readers])
+            pages = await self._read([reader.unread.cursor for reader in readers])
         except Exception as error:  # noqa: BLE001  # each reader raises it
             for reader in readers:
                 reader.fail(error)
             return
+        now_s = time.monotonic()
         for reader, page in zip(readers, pages, strict=True):
-            reader.put(page or TextPage(reader.cursor))
+            reader.put(page, now_s)
             if page is None or not page.state:
                 self.schedule(reader)
 
@@ -113,10 +111,11 @@ class _Poller:
 
 
 class TextReaders:
-    """The readers of one client or scheduler, on any event loop."""
+    """The readers of one client or scheduler, on any event loop. Its requests are at least `min_gap_s` apart."""
 
-    def __init__(self, send: Send) -> None:
+    def __init__(self, send: Send, min_gap_s: float = 0.0) -> None:
         self._send = send
+        self._min_gap_s = min_gap_s
         self._pollers: dict[asyncio.AbstractEventLoop, _Poller] = {}
 
     async def pages(self, task: int) -> AsyncGenerator[TextPage, None]:
@@ -127,7 +126,7 @@ class TextReaders:
             NoOwner, LedgerUnavailable: the scheduler or its database has been away for a minute.
         """
         loop = asyncio.get_running_loop()
-        poller = self._pollers.setdefault(loop, _Poller(self._send))
+        poller = self._pollers.setdefault(loop, _Poller(self._send, self._min_gap_s))
         reader = _Reader(task)
         poller.readers.add(reader)
         poller.schedule(reader)

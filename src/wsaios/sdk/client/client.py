@@ -19,6 +19,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import AbstractContextManager, aclosing, contextmanager
+from functools import cached_property
 from itertools import count
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
@@ -40,6 +41,7 @@ from wsaios.ledger.location import is_service, ledger_url
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.component_clients import RelationsClient, RulesClient, StateClient
 from wsaios.scheduler.api.locks import LEASE_S, HeldLock, LockHolder
+from wsaios.scheduler.api.text_readers import TextReaders
 from wsaios.scheduler.service.waiting.timeouts import wait_with_timeout
 from wsaios.sdk.chats import ChatOperations
 from wsaios.sdk.client.blocking import (
@@ -76,6 +78,7 @@ if TYPE_CHECKING:
 
 _MARGIN_BYTES: Final = 1 << 16
 _PAUSE_S: Final = 10.0
+_SERVICE_TEXT_GAP_S: Final = 0.1
 _SAMPLED_RANGES: Final = 8
 """How many of the tasks that a handler follows are looked up, to see whether they belong to its tenant."""
 _LEADER_CHECK_S: Final = 5.0
@@ -410,6 +413,11 @@ class AsyncClient(ChatOperations, AsyncCalls):
             request = msgspec.structs.replace(request, token=self._token())
         answer = await self._transport.ask(request)
         return cast("requests.A", self._with_silent_leader(answer)) if isinstance(answer, Why) else answer
+
+    @cached_property
+    def _text_readers(self) -> TextReaders:
+        # A service counts each request towards the key's request limit.
+        return TextReaders(self._send, _SERVICE_TEXT_GAP_S if is_service(self.url) else 0.0)
 
     def _with_silent_leader(self, why: Why) -> Why:
         """Correct an explanation that says there is no leader, if there is one that did not answer."""

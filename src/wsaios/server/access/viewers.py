@@ -44,7 +44,7 @@ class Inputless:
 
     async def task(self, status: Status) -> Status:
         """Leave out the thinking that belongs to a hidden result."""
-        is_hidden = status.thinking and await self._was_started_by_task(status.id)
+        is_hidden = status.thinking and await self.was_started_by_task(status.id)
         return replace(status, thinking="") if is_hidden else status
 
     async def tasks(self, statuses: list[Status]) -> list[Status]:
@@ -63,7 +63,7 @@ class Inputless:
 
     async def rows(self, rows: list[RowResult]) -> list[RowResult]:
         """Replace the results of a batch that a task has started with null."""
-        if await self._was_started_by_task(encode(self._request.batch, "batch")):
+        if await self.was_started_by_task(encode(self._request.batch, "batch")):
             return [replace(row, result=row.result and _NULL, thinking="") for row in rows]
         return [replace(row, result=_without_request(row.result)) for row in rows]
 
@@ -71,7 +71,7 @@ class Inputless:
         """Leave out the live text of subtasks. What a task streams under its own id is its output."""
         shown: list[TextPage | None] = []
         for page in pages:
-            if page is not None and page.pieces and await self._was_started_by_task(encode(page.cursor.task)):
+            if page is not None and page.pieces and await self.was_started_by_task(encode(page.cursor.task)):
                 shown.append(replace(page, pieces=[]))
             else:
                 shown.append(page)
@@ -123,10 +123,10 @@ class Inputless:
         return [replace(cycle, params={}, evidence=[], notes=[]) for cycle in cycles]
 
     async def _check_result(self, work: str) -> None:
-        if await self._was_started_by_task(work):
+        if await self.was_started_by_task(work):
             raise Forbidden(f"a task or a chat has started {work}, so reading its result needs the role submitter")
 
-    async def _was_started_by_task(self, work: str) -> bool:
+    async def was_started_by_task(self, work: str) -> bool:
         """Return whether a task or a chat has started this work, or the batch or run that it is a part of."""
         if work not in self._is_below_task:
             self._is_below_task[work] = await self._has_task_above(work)
@@ -145,7 +145,7 @@ class Inputless:
             # A child workflow has the number of the step's task that stands for it.
             if kind_of(above) == "task" and above != encode(decode(work, kind)):
                 return True
-            return await self._was_started_by_task(above)
+            return await self.was_started_by_task(above)
         return True
 
 

@@ -12,9 +12,9 @@ from starlette.types import Receive, Scope, Send
 
 from wsaios.kernel.errors import WsaiosError
 from wsaios.scheduler.api.ledger_outages import retry_in_outage
-from wsaios.scheduler.api.text_readers import TextReaders
 from wsaios.scheduler.api.updates import Kind, Update, updates
 from wsaios.scheduler.requests import StatusOf
+from wsaios.server.access.viewers import Inputless
 from wsaios.server.rest.online_calls import KEEP_ALIVE_S
 from wsaios.server.rest.problems import problem_of
 from wsaios.server.rest.routing import Call
@@ -35,7 +35,9 @@ async def follow(call: Call, kind: Kind, work_id: int) -> Response:
 async def follow_text(call: Call, task: int) -> Response:
     """Return a stream of a task's live text. Raises `UnknownTask` unless the caller may see the task."""
     status = await call.guard.ask(StatusOf(task))
-    return _EventStream(call, KEEP_ALIVE, _text_events(call, task, status.id))
+    # The shared readers bypass the guard, which hides the text of subtasks and chats from a viewer.
+    is_hidden = call.guard.is_viewer and await Inputless(call.guard, None).was_started_by_task(status.id)
+    return _EventStream(call, KEEP_ALIVE, _text_events(call, task, status.id, is_hidden=is_hidden))
 
 
 async def _update_events(rest: AsyncGenerator[Update | None, None]) -> AsyncGenerator[bytes, None]:
@@ -44,13 +46,11 @@ async def _update_events(rest: AsyncGenerator[Update | None, None]) -> AsyncGene
             yield KEEP_ALIVE if update is None else _event("update", update)
 
 
-async def _text_events(call: Call, task: int, task_id: str) -> AsyncGenerator[bytes, None]:
+async def _text_events(call: Call, task: int, task_id: str, *, is_hidden: bool) -> AsyncGenerator[bytes, None]:
     sent_s = time.monotonic()
-    # The shared readers bypass the guard, which hides the text of subtasks and chats from a viewer.
-    readers = TextReaders(call.guard.ask) if call.guard.is_viewer else call.gateway.texts
-    async with aclosing(readers.pages(task)) as pages:
+    async with aclosing(call.gateway.texts.pages(task)) as pages:
         async for page in pages:
-            events = [_event("text", piece) for piece in page.pieces]
+            events = [] if is_hidden else [_event("text", piece) for piece in page.pieces]
             if page.state:
                 events.append(_event("end", {"id": task_id, "state": page.state}))
             if events or time.monotonic() - sent_s >= KEEP_ALIVE_S:

@@ -1,14 +1,14 @@
 """What the routes for results, text and files give to each role, and which tenant an event is sent to."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
 from tests.unit.server.access.guards import Guarded
 from wsaios.kernel.errors import Forbidden
 from wsaios.kernel.ids import encode
-from wsaios.kernel.tasks.live_text import TextCursor, TextPage
+from wsaios.kernel.tasks.live_text import TextCursor, TextPage, TextPiece
 from wsaios.server.rest import event_stream
 from wsaios.server.rest.openai import files
 from wsaios.server.rest.routes import tasks, triggers
@@ -50,16 +50,18 @@ async def test_a_viewer_downloads_outputs_without_their_requests_and_no_upload(m
 
 
 @pytest.mark.parametrize("is_viewer", [True, False])
-async def test_only_a_viewers_live_text_is_read_through_the_guard(monkeypatch, is_viewer):
+@pytest.mark.parametrize("parent", [None, encode(2)])
+async def test_a_viewers_stream_has_no_text_of_a_subtask(is_viewer, parent):
     async def pages(task):
-        yield TextPage(TextCursor(task), state="succeeded")
+        yield TextPage(TextCursor(task), [TextPiece("", "private")], "succeeded")
 
-    guarded, shared = Mock(pages=Mock(side_effect=pages)), Mock(pages=Mock(side_effect=pages))
-    guard = Mock(is_viewer=is_viewer)
-    monkeypatch.setattr(event_stream, "TextReaders", {guard.ask: guarded}.get)
-    call = SimpleNamespace(guard=guard, gateway=SimpleNamespace(texts=shared))
-    assert [event async for event in event_stream._text_events(call, 1, encode(1))]  # noqa: SLF001  # without a server
-    assert (guarded.pages.called, shared.pages.called) == (is_viewer, not is_viewer)
+    status = AsyncMock(return_value=SimpleNamespace(id=encode(1), parent=parent, chat=None, batch=None))
+    guard = SimpleNamespace(is_viewer=is_viewer, ask=status, status=status)
+    call = SimpleNamespace(guard=guard, gateway=SimpleNamespace(texts=SimpleNamespace(pages=pages)))
+    response = await event_stream.follow_text(call, 1)
+    (events,) = [events async for events in response._rest]  # noqa: SLF001  # without a server
+    assert (b"private" in events) == (not is_viewer or parent is None)
+    assert b"event: end" in events
 
 
 @pytest.mark.parametrize("tenant, recipient", [("acme", "acme"), (None, "")])

@@ -167,8 +167,12 @@ class Session:
 
     async def listen(self, channel: str, on_notify: Callable[[], None]) -> None:
         """Call `on_notify` on the event loop for each notification on `channel`, and when the connection ends."""
-        await self._watch(self._connection.add_listener(channel, lambda *_: on_notify()))
-        self._connection.add_termination_listener(lambda _: on_notify())
+        await self.receive(channel, lambda _: on_notify(), on_notify)
+
+    async def receive(self, channel: str, on_payload: Callable[[str], None], on_end: Callable[[], None]) -> None:
+        """Call `on_payload` for each notification on `channel`, and `on_end` when the connection ends."""
+        await self._watch(self._connection.add_listener(channel, lambda *notification: on_payload(notification[-1])))
+        self._connection.add_termination_listener(lambda _: on_end())
 
     async def end_implicit_transaction(self) -> None:
         """End the transaction that a cancelled statement may have left open, or else drop the connection.

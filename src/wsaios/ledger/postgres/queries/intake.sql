@@ -255,6 +255,11 @@ SELECT EXISTS (
 -- Parameters: channel
 SELECT pg_notify(:channel::text, '');
 
+-- name: notify_each
+-- Send each payload on its channel, in order.
+-- Parameters: channels, payloads
+SELECT count(pg_notify(channel, payload)) FROM unnest(:channels::text[], :payloads::text[]) AS given (channel, payload);
+
 -- name: notify_owner
 -- Wake the leader, unless any client did so in the last 50 ms, in which case it is still polling (0008_bell.sql).
 -- A role without access to the `intake_rung` sequence always notifies.

@@ -1,12 +1,13 @@
 """Keep the live text of running tasks in the leader's memory, and answer its readers."""
 
 import asyncio
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Collection, Iterable
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
 from secrets import randbits
-from typing import Final
+from typing import Final, Self
 
 from wsaios.kernel.errors import InvalidInput, UnknownTask
 from wsaios.kernel.functions.durable import STEPS, decode_step, prefix_of
@@ -61,6 +62,46 @@ class _Kept:
     dropped: tuple[str, ...] = ()
 
 
+class _Changes:
+    """Collects which of some tasks have changed, during a `with` block and for at most `wait_s`."""
+
+    def __init__(self, feeds: Iterable[ChangeFeed], tasks: set[int], wait_s: float) -> None:
+        self._subscriptions = [(feed, task, partial(self._add, task)) for feed in feeds for task in tasks]
+        self._wait_s = wait_s
+        self._changed: set[int] = set()
+        self._woken = asyncio.Event()
+        self._is_over = False
+
+    def __enter__(self) -> Self:
+        for feed, task, wake in self._subscriptions:
+            feed.subscribe(task, wake)
+        self._timer = asyncio.get_running_loop().call_later(self._wait_s, self._end)
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._timer.cancel()
+        for feed, task, wake in self._subscriptions:
+            feed.unsubscribe(task, wake)
+
+    async def next(self) -> set[int]:
+        """Wait, and return the tasks that have changed since the last call, or none once the time is over."""
+        await self._woken.wait()
+        if self._is_over:
+            return set()
+        self._woken.clear()
+        changed = self._changed
+        self._changed = set()
+        return changed
+
+    def _add(self, task: int) -> None:
+        self._changed.add(task)
+        self._woken.set()
+
+    def _end(self) -> None:
+        self._is_over = True
+        self._woken.set()
+
+
 class LiveTextService:
     """Holds nothing for a reader between two requests, so slow and vanished readers cost nothing.
 
@@ -108,31 +149,41 @@ class LiveTextService:
         return "\n\n".join(piece.text for piece in pieces if piece.text)
 
     async def read(self, request: ReadTexts) -> list[TextPage | None]:
-        """Return what follows each cursor. If nothing does, wait for a change first.
+        """Return what follows each cursor. If nothing does, wait for text first. Raises the same errors as `follow`."""
+        async with aclosing(self.follow(request)) as updates:
+            async for pages in updates:
+                if pages:
+                    break
+        return [pages.get(place) for place in range(len(request.cursors))]
+
+    async def follow(self, request: ReadTexts) -> AsyncGenerator[dict[int, TextPage], None]:
+        """Yield the pages that follow the cursors, by index, and then each next page until the request's time is over.
+
+        An item may be empty, and the first comes at once. The iteration stops early once all the tasks have ended.
 
         Raises:
             NotRunning: the ledger has nothing new, and this process is not its leader.
         """
         if len(request.cursors) > MAX_LIST:
             raise InvalidInput("cursors", f"at most {MAX_LIST} can be read at once")
-        changed = asyncio.Event()
+        cursors = dict(enumerate(request.cursors))
         feeds = self._loop.waiters.changes, self._writes
-        subscriptions = {(feed, cursor.task) for feed in feeds for cursor in request.cursors}
-        for feed, task in subscriptions:
-            feed.subscribe(task, changed.set)
-        try:
-            pages = await self._pages(request.cursors)
-            if any(pages):
-                return pages
-            if not self._loop.running():
-                raise self._loop.not_running()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(_MAX_WAIT_S, request.wait_s)):
-                    await changed.wait()
-            return await self._pages(request.cursors)
-        finally:
-            for feed, task in subscriptions:
-                feed.unsubscribe(task, changed.set)
+        with _Changes(feeds, {cursor.task for cursor in request.cursors}, min(_MAX_WAIT_S, request.wait_s)) as changes:
+            pages = await self._pages(cursors)
+            while True:
+                if not pages and not self._loop.running():
+                    raise self._loop.not_running()
+                yield pages
+                for place, page in pages.items():
+                    cursors[place] = page.cursor
+                    if page.state:
+                        del cursors[place]
+                # After a full response, the cursors that it left out may have text without a further change.
+                if not cursors or _text_chars(pages.values()) >= _RESPONSE_CHARS:
+                    return
+                if not (tasks := await changes.next()):
+                    return
+                pages = await self._pages({place: cursor for place, cursor in cursors.items() if cursor.task in tasks})
 
     def _drop_idle_text(self, wanted_bytes: int) -> None:
         """Free the text of tasks that nothing is writing to, oldest first.
@@ -167,20 +218,29 @@ class LiveTextService:
         task = self._loop.core.table.tasks.get(task_id)
         return task is not None and task.state == State.RUNNING
 
-    async def _pages(self, cursors: list[TextCursor]) -> list[TextPage | None]:
-        may_have_ended = {cursor.task for cursor in cursors if not self._loop.will_end(cursor.task)}
-        states = dict(zip(may_have_ended, await asyncio.gather(*map(self._end_state, may_have_ended)), strict=True))
-        pages: list[TextPage | None] = []
+    async def _pages(self, cursors: dict[int, TextCursor]) -> dict[int, TextPage]:
+        may_have_ended = {cursor.task for cursor in cursors.values() if not self._loop.will_end(cursor.task)}
+        states = {}
+        if may_have_ended:
+            states = dict(zip(may_have_ended, await asyncio.gather(*map(self._end_state, may_have_ended)), strict=True))
+        pages: dict[int, TextPage] = {}
         room_chars = _RESPONSE_CHARS
-        for start in range(0, len(cursors), _CURSORS_AT_ONCE):
-            group = cursors[start : start + _CURSORS_AT_ONCE]
-            for page in await asyncio.gather(*(self._page(cursor, states.get(cursor.task, "")) for cursor in group)):
-                pages.append(page)
+        places = list(cursors)
+        for start in range(0, len(places), _CURSORS_AT_ONCE):
+            group = {place: cursors[place] for place in places[start : start + _CURSORS_AT_ONCE]}
+            for place, page in zip(group, await self._group_pages(group.values(), states), strict=True):
                 if page is not None:
-                    room_chars -= sum(len(piece.text) for piece in page.pieces)
+                    pages[place] = page
+                    room_chars -= _text_chars([page])
                 if room_chars <= 0:
-                    return pages + [None] * (len(cursors) - len(pages))
+                    return pages
         return pages
+
+    async def _group_pages(self, cursors: Collection[TextCursor], states: dict[int, str]) -> list[TextPage | None]:
+        if states or any(map(self._may_lack_answers, cursors)):
+            return await asyncio.gather(*(self._page(cursor, states.get(cursor.task, "")) for cursor in cursors))
+        # Without queries, an asyncio task for each page would cost more than the page.
+        return [await self._page(cursor, "") for cursor in cursors]
 
     async def _end_state(self, task: int) -> str:
         try:
@@ -192,9 +252,8 @@ class LiveTextService:
     async def _page(self, cursor: TextCursor, state: str) -> TextPage | None:
         kept = self._kept.get(cursor.task)
         text = LiveText() if kept is None else kept.text
-        current_id = self._id if kept is None else kept.new_id or self._id
-        may_lack_answers = current_id != self._id or not self._is_all_in_memory(cursor.task)
-        reads_ledger = bool(state) or (cursor.leader != current_id and may_lack_answers)
+        current_id = self._id_for(cursor.task)
+        reads_ledger = bool(state) or self._may_lack_answers(cursor)
         if reads_ledger:
             text = await self._with_stored_answers(cursor.task, text, has_ended=bool(state))
         pieces = text.after(cursor.positions)
@@ -210,6 +269,14 @@ class LiveTextService:
                 positions[name] = Position(0, 0, incomplete=True)
         leader = current_id if reads_ledger else cursor.leader
         return TextPage(TextCursor(cursor.task, cursor.positions | positions, leader), pieces, state)
+
+    def _id_for(self, task: int) -> int:
+        kept = self._kept.get(task)
+        return self._id if kept is None else kept.new_id or self._id
+
+    def _may_lack_answers(self, cursor: TextCursor) -> bool:
+        current_id = self._id_for(cursor.task)
+        return cursor.leader != current_id and (current_id != self._id or not self._is_all_in_memory(cursor.task))
 
     def _is_all_in_memory(self, task_id: int) -> bool:
         """Return whether the ledger has no more text: the task has no steps, or its first attempt is still running."""
@@ -269,6 +336,10 @@ class LiveTextService:
     def _free(self, task: int) -> None:
         self._forget_last_write(task)
         self.size_bytes -= self._kept.pop(task).text.size_bytes
+
+
+def _text_chars(pages: Iterable[TextPage]) -> int:
+    return sum(len(piece.text) for page in pages for piece in page.pieces)
 
 
 def _new_id() -> int:
