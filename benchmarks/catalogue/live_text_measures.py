@@ -5,7 +5,7 @@ from benchmarks.harness.figures import Figure, Measure
 
 
 def live_text_measures(earlier: str, *, quick: bool) -> list[Measure]:
-    """List the measures. The targets of their ratios are at most 0.78 for one stream, 0.22 for 20, and 1.02 without."""
+    """List the measures. Their targets are in `targets.md`."""
     streamed = (
         *beside_dbos("cpu_1_ms", "live text: CPU time per token, 1 stream", "ms", earlier),
         *beside_dbos("cpu_20_ms", "live text: CPU time per token, 20 streams", "ms", earlier),
