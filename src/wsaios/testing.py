@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.definitions.calls import seconds
+from wsaios.definitions.calls import check_boolean, seconds
 from wsaios.inference.custom import WordByWord
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.ledger import FactsOf
@@ -126,8 +126,7 @@ def run_app(
     """
     if not isinstance(scheduler, Scheduler):
         raise InvalidInput("scheduler", f"must be a wsaios.Scheduler, not {type(scheduler).__name__}")
-    if not isinstance(restart_at_waits, bool):
-        raise InvalidInput("restart_at_waits", f"must be True or False, not {restart_at_waits!r:.80}")
+    check_boolean("restart_at_waits", restart_at_waits)
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="wsaios-", ignore_cleanup_errors=True))
         url = f"sqlite:///{Path(folder, 'test.db')}"

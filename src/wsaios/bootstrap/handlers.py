@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from wsaios.definitions.calls import check_boolean
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.local.process.function_ref import function_ref_of
 from wsaios.kernel.errors import InvalidInput
@@ -38,16 +39,7 @@ def spec_of(
 
 def check_keep_slot(keep_slot: object) -> bool | None:
     """Validate and return a handler's `keep_slot` option. Raises `InvalidInput`."""
-    if not isinstance(keep_slot, bool | None):
-        raise InvalidInput("keep_slot", f"must be True or False, not {keep_slot!r:.80}")
-    return keep_slot
-
-
-def check_clean_up(clean_up: object) -> bool:
-    """Validate and return a handler's `clean_up` option. Raises `InvalidInput`."""
-    if not isinstance(clean_up, bool):
-        raise InvalidInput("clean_up", f"must be True or False, not {clean_up!r:.80}")
-    return clean_up
+    return None if keep_slot is None else check_boolean("keep_slot", keep_slot)
 
 
 def check_preemptible(preemptible: object, kind: LaneKind | None) -> None:
@@ -56,8 +48,7 @@ def check_preemptible(preemptible: object, kind: LaneKind | None) -> None:
     Raises:
         InvalidInput: it is not a bool, or it is True in a thread lane, whose calls cannot be interrupted.
     """
-    if not isinstance(preemptible, bool):
-        raise InvalidInput("preemptible", f"must be True or False, not {preemptible!r:.80}")
+    check_boolean("preemptible", preemptible)
     if preemptible and kind == "thread":
         reason = "a thread cannot be interrupted; use a coroutine with Context.checkpoint, or a lane of kind 'process'"
         raise InvalidInput("preemptible", reason)

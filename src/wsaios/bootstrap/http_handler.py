@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from wsaios.engines.http.errors import CallRefused, ReplyRefused, StatusFailed
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.engines.private_hosts import PrivateHosts
 from wsaios.kernel.errors import InvalidInput
@@ -33,7 +34,7 @@ class HttpHandler:
         refusal.
         """
         # Imported late: httpx takes 0.3 s to import, and most programs make no HTTP calls.
-        from wsaios.engines.http import CallRefused, HttpAction, ReplyRefused, StatusFailed  # noqa: PLC0415
+        from wsaios.engines.http.action import HttpAction  # noqa: PLC0415
 
         if self._client is None:
             self._client = HttpAction(private=self._private)
@@ -50,7 +51,6 @@ class HttpHandler:
 
     async def close(self) -> None:
         """Close the HTTP connections."""
-        client = self._client
-        self._client = None
-        if client is not None:
-            await client.aclose()
+        if self._client is not None:
+            await self._client.aclose()
+            self._client = None

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from wsaios.definitions.callbacks import HOW_TO_SIGN
+from wsaios.engines.http.errors import CallRefused, HttpCallFailed, StatusFailed
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.engines.private_hosts import PrivateHosts
@@ -76,7 +77,7 @@ class Callback:
         the time since `ended_s`. Any other failure counts as an attempt.
         """
         # Imported on first use, because importing httpx takes 0.3 s.
-        from wsaios.engines.http import CallRefused, HttpAction, HttpCallFailed, StatusFailed  # noqa: PLC0415
+        from wsaios.engines.http.action import HttpAction  # noqa: PLC0415
 
         if self._client is None:
             self._client = HttpAction(private=self._private)
@@ -104,7 +105,6 @@ class Callback:
 
     async def close(self) -> None:
         """Close the HTTP connections."""
-        client = self._client
-        self._client = None
-        if client is not None:
-            await client.aclose()
+        if self._client is not None:
+            await self._client.aclose()
+            self._client = None

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -31,7 +30,7 @@ class ModelHandler(msgspec.Struct, frozen=True):
     argument: the name of the argument that every row must have.
     batch_size: the default number of rows per call.
     lane: the default lane for its calls.
-    reporting: like `function`, but its results also have what the scheduler records beside them.
+    handler: what a scheduler registers. Unlike those of `function`, its results have what is recorded beside them.
     """
 
     name: str
@@ -39,12 +38,7 @@ class ModelHandler(msgspec.Struct, frozen=True):
     argument: str
     batch_size: int
     lane: str
-    reporting: BatchedFunction | None = None
-
-    @property
-    def handler(self) -> BatchedFunction:
-        """The function to register with a scheduler."""
-        return self.reporting or self.function
+    handler: BuiltInHandler
 
 
 class BuiltInHandler:
@@ -68,28 +62,18 @@ class BuiltInHandler:
         return [Metered(output.value, label_notes(output)) for output in self.model.answer(rows)]
 
 
-class ModelCatalog:
-    """Builds models by name, on demand."""
+def resolve(name: str, *, lazy: bool = False) -> ModelHandler:
+    """Return a built-in model's handler. The model is loaded now or, if it is `lazy`, by its first call.
 
-    def __init__(self, builders: Mapping[str, Callable[[], ModelHandler]]) -> None:
-        self._builders = dict(builders)
-
-    def resolve(self, name: str) -> ModelHandler:
-        """Load the named model and return its handler.
-
-        Raises:
-            UnknownModel: no model has this name; the message lists the known names.
-            MissingExtra, ModelUnavailable: the model is not installed or cannot be loaded; the message has the remedy.
-        """
-        builder = self._builders.get(name)
-        if builder is None:
-            raise UnknownModel(name, sorted(self._builders))
-        return builder()
-
-
-def resolve(name: str) -> ModelHandler:
-    """Load a built-in model and return its handler. Raises the same errors as `ModelCatalog.resolve`."""
-    return ModelCatalog({model: partial(built_in_handler, model) for model in BUILT_IN}).resolve(name)
+    Raises:
+        UnknownModel: no model has this name; the message lists the known names.
+        MissingExtra, ModelUnavailable: the model is not installed or cannot be loaded; the message has the remedy.
+    """
+    check_model(name)
+    handler = BuiltInHandler(open_model(name))
+    if not lazy:
+        handler.load()
+    return ModelHandler(name, handler.model, argument="text", batch_size=32, lane="thread", handler=handler)
 
 
 def check_model(name: str) -> None:
@@ -134,11 +118,3 @@ def open_model(name: str) -> MiniLm:
         cause = f"a library that it needs cannot be imported ({type(error).__name__}: {error})"
         raise ModelUnavailable(name, f"{cause}; reinstall the packages of the `{MINILM_EXTRA}` extra") from error
     return MiniLm(minilm_folder(name), name=name)
-
-
-def built_in_handler(name: str, *, lazy: bool = False) -> ModelHandler:
-    """Return a built-in model's handler. If it is `lazy`, its first call loads the model. Raises as `resolve` does."""
-    reporting = BuiltInHandler(open_model(name))
-    if not lazy:
-        reporting.load()
-    return ModelHandler(name, reporting.model, argument="text", batch_size=32, lane="thread", reporting=reporting)

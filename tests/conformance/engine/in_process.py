@@ -9,7 +9,8 @@ from typing import Any
 
 import httpx
 
-from wsaios.engines.local import Context, GiveUp, RetryAfter
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 
 FOLDER = "WSAIOS_TEST_RIG"
 WAITING = {"hold", "stubborn", "steps", "rows_hold"}

@@ -13,7 +13,9 @@ from typing import Any
 
 from tests.conformance.engine.in_process import BATCHED, FOLDER, SINGLE, WAITING, Answering, Called, values
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, Rig
-from wsaios.engines.local import Context, Handlers, LocalEngine
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.system.features import PROCESS_LANE, UNAVAILABLE
 
 

@@ -13,7 +13,7 @@ from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US
 from tests.servers.ray import served_ray
 from wsaios.config.sections.lanes import RemoteLane
 from wsaios.config.sections.ray_lane import RayLane
-from wsaios.engines.local import LocalEngine
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.ray.transport import RayTransport
 from wsaios.engines.remote.messages import Offer, Registration

@@ -10,7 +10,8 @@ from tests.conformance.engine.local import LocalRig
 from tests.conformance.engine.rig import LANES, MAX_RESULT_BYTES, NOW_US, TIMEOUT_S
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.sections.lanes import RemoteLane
-from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.local.tracker import silent
 from wsaios.engines.remote.engine import Leadership, RemoteEngine
 from wsaios.engines.remote.messages import Load, Offer, Registration

@@ -12,7 +12,8 @@ from tests.simulation.remote.virtual_time import VirtualThread
 from wsaios import Context
 from wsaios.bootstrap import remote_lanes
 from wsaios.config.sections.lanes import RemoteLane
-from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.errors import Fenced

@@ -9,7 +9,7 @@ from standardwebhooks import Webhook
 
 from wsaios import Settings
 from wsaios.engines.callback import MAX_POSTPONE_S, Callback, keys_of, signed
-from wsaios.engines.http import HttpCallFailed
+from wsaios.engines.http.errors import HttpCallFailed
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import RetryAfter
 from wsaios.engines.private_hosts import ALL_HOSTS

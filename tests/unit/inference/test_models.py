@@ -7,13 +7,9 @@ import pytest
 
 from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.minilm_model import BuiltInBackend
-from wsaios.inference.models import ModelCatalog, ModelHandler, resolve
+from wsaios.inference.models import resolve
 from wsaios.inference.weights import CLASSIFIER, MINILM, MULTILINGUAL, MULTILINGUAL_CLASSIFIER, minilm_folder
 from wsaios.kernel.errors import ModelUnavailable, UnknownModel
-
-
-def handler(name: str) -> ModelHandler:
-    return ModelHandler(name, lambda rows: [[1.0] for _ in rows], "text", 32, "thread")
 
 
 def test_an_unknown_name_is_refused_with_the_names_there_are() -> None:
@@ -27,20 +23,6 @@ def test_a_built_in_model_of_a_service_keeps_the_identity_that_its_stored_answer
     stored = "93d55583ec4c572c8a2df2c035b9b600f72fdf9ceb65839be815cc8c7fde87f1"
     assert backend.local_identity(tmp_path) == [MINILM, stored, None]
     assert backend.revision() == ("source", [stored])
-
-
-def test_only_the_model_that_is_asked_for_is_built() -> None:
-    built = []
-
-    def build(name: str) -> ModelHandler:
-        built.append(name)
-        return handler(name)
-
-    catalog = ModelCatalog({"b": lambda: build("b"), "a": lambda: build("a")})
-    assert catalog.resolve("a").name == "a"
-    assert built == ["a"]
-    with pytest.raises(UnknownModel, match="known models: a, b"):
-        catalog.resolve("c")
 
 
 @pytest.mark.parametrize("library", ["numpy", "tokenizers", "safetensors", "threadpoolctl"])

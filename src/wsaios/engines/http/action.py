@@ -4,7 +4,7 @@ import asyncio
 import math
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -27,7 +27,6 @@ METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 MAX_REDIRECTS: Final = 3
 DEFAULT_TIMEOUT_S: Final = 30.0
 DEFAULT_REPLY_BYTES: Final = 1 << 20
-_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _FAILED_FROM: Final = 400
 
 
@@ -36,8 +35,7 @@ class HttpAction:
 
     A host name is resolved once per connection, and all its addresses are checked. The same applies to redirects, of
     which at most 3 are followed. Proxy settings in the environment are ignored, and calls share nothing but open
-    connections. `ports` restricts the destination ports; None allows all. `private` are the hosts that a
-    call may reach if it allows private addresses.
+    connections. `private` are the hosts that a call may reach if it allows private addresses.
     """
 
     def __init__(
@@ -45,7 +43,6 @@ class HttpAction:
         *,
         resolve: Resolve = system_resolve,
         network: httpcore.AsyncNetworkBackend | None = None,
-        ports: Collection[int] | None = None,
         max_reply_bytes: int = DEFAULT_REPLY_BYTES,
         now_s: Callable[[], float] = time.time,
         private: PrivateHosts = ALL_HOSTS,
@@ -53,7 +50,6 @@ class HttpAction:
         self._private = private
         self._resolve = resolve
         self._network = network or httpcore.AnyIOBackend()
-        self._ports = ports
         self._max_reply_bytes = max_reply_bytes
         self._now_s = now_s
         self._transports: dict[bool, GuardedTransport] = {}
@@ -102,7 +98,7 @@ class HttpAction:
         request = httpx.Request("POST", target, content=body, headers=_headers(with_body=True) | dict(headers))
 
         async def exchange(client: httpx.AsyncClient) -> int:
-            self._check_destination(target)
+            _check_destination(target)
             response = await client.send(request, stream=True)
             try:
                 if not response.is_success:
@@ -126,9 +122,7 @@ class HttpAction:
         try:
             async with asyncio.timeout(timeout_s), client:
                 return await exchange(client)
-        except TimeoutError:
-            raise CallTimedOut(shown(target), timeout_s) from None
-        except (httpcore.TimeoutException, httpx.TimeoutException):
+        except (TimeoutError, httpcore.TimeoutException, httpx.TimeoutException):
             raise CallTimedOut(shown(target), timeout_s) from None
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__
@@ -146,7 +140,7 @@ class HttpAction:
     async def _exchange(self, client: httpx.AsyncClient, request: httpx.Request) -> dict[str, Any]:
         # Follow redirects here, because httpx would read the body of each redirect without a size limit.
         for _ in range(MAX_REDIRECTS + 1):
-            self._check_destination(request.url)
+            _check_destination(request.url)
             response = await client.send(request, stream=True)
             try:
                 if response.next_request is None:
@@ -161,14 +155,6 @@ class HttpAction:
             raise await failure_of(response, self._now_s())
         return await result_of(response, self._max_reply_bytes)
 
-    def _check_destination(self, url: httpx.URL) -> None:
-        if url.scheme not in _DEFAULT_PORTS or not url.host:
-            raise CallRefused(shown(url), "only http:// and https:// URLs with a host are allowed")
-        port = url.port or _DEFAULT_PORTS[url.scheme]
-        if self._ports is not None and port not in self._ports:
-            allowed = ", ".join(map(str, sorted(self._ports)))
-            raise CallRefused(shown(url), f"port {port} is not among the allowed ports ({allowed})")
-
     def _transport(self, *, allow_private: bool) -> GuardedTransport:
         # Keep two pools: a connection to a private address must not be reused by a call that does not allow one.
         if allow_private not in self._transports:
@@ -177,6 +163,11 @@ class HttpAction:
             network = GuardedNetwork(self._resolve, self._network, self._private if allow_private else NO_HOSTS)
             self._transports[allow_private] = GuardedTransport(network, self._ssl_context)
         return self._transports[allow_private]
+
+
+def _check_destination(url: httpx.URL) -> None:
+    if url.scheme not in {"http", "https"} or not url.host:
+        raise CallRefused(shown(url), "only http:// and https:// URLs with a host are allowed")
 
 
 def _ssl_context() -> ssl.SSLContext:

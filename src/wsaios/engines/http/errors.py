@@ -28,7 +28,7 @@ class HttpCallFailed(WsaiosError):
 
 
 class CallRefused(HttpCallFailed, CallerError):
-    """The destination is forbidden. `address` is the forbidden IP address, or "" if the port or scheme is."""
+    """The destination is forbidden. `address` is the forbidden IP address, or "" if the scheme is."""
 
     def __init__(self, url: str, reason: str, address: str = "") -> None:
         super().__init__(url, reason)

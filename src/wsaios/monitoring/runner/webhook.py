@@ -14,6 +14,7 @@ from wsaios.bootstrap.wiring import Wiring
 from wsaios.config.redaction import REDACTED
 from wsaios.config.sections.alerts import WebhookConfig
 from wsaios.engines.callback import TIMEOUT_S, keys_of, signed
+from wsaios.engines.http.errors import CallRefused, StatusFailed
 from wsaios.engines.private_hosts import ALL_HOSTS
 from wsaios.kernel.errors import InvalidInput, WsaiosError
 from wsaios.kernel.monitoring.alert import Alert
@@ -96,7 +97,7 @@ class Webhook:
 
     async def _send(self, config: WebhookConfig, record: Record) -> None:
         """Post a notification. Give it up, and return, if another attempt would fail in the same way."""
-        from wsaios.engines.http import CallRefused, HttpAction, StatusFailed  # noqa: PLC0415  # httpx is slow to import
+        from wsaios.engines.http.action import HttpAction  # noqa: PLC0415  # httpx is slow to import
 
         wiring = self._wiring
         message = record.key.removeprefix(_OUTBOX)

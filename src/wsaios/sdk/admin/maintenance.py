@@ -83,8 +83,7 @@ def repair_clock(ledger: str | None) -> tuple[int, int]:
     url = ledger_url(ledger)
     clock = SystemClock()
     location = locate(url)
-    if not location.remote:
-        require_file(location)
+    require_file(location)
     with _refusing_if_owned("repair", location), closing(ledger_of(url, Settings(only_client=True))) as store:
         if location.remote:
             store.reads().latest_us()  # fails if there is no ledger, which opening would create
@@ -137,8 +136,7 @@ def prune(ledger: str | None, older_than_days: float | None) -> int:
         age_s = seconds(option("older_than_days"), older_than_days, 0, MAX_DAYS, what="number of days") * _DAY_S
     url = ledger_url(ledger)
     location = locate(url)
-    if not location.remote:
-        require_file(location)
+    require_file(location)
     clock = SystemClock()
     removed = 0
     more = True
@@ -164,14 +162,9 @@ def reading_of(ledger: str | None) -> Iterator[Reads]:
         LedgerBroken, LedgerTooNew, LedgerUnavailable: the ledger cannot be read.
     """
     url = ledger_url(ledger)
-    location = locate(url)
-    if not location.remote:
-        require_file(location)
-    store = ledger_of(url, Settings(only_client=True))
-    try:
+    require_file(locate(url))
+    with closing(ledger_of(url, Settings(only_client=True))) as store:
         yield store.reads()
-    finally:
-        store.close()
 
 
 @contextmanager
@@ -184,8 +177,7 @@ def _refusing_if_owned(verb: str, location: Location) -> Iterator[None]:
 
 def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[int, bool]:
     """Hold the ledger briefly and prune in small steps; return the rows deleted and whether more may remain."""
-    store = ledger_of(url, Settings(only_client=True))
-    try:
+    with closing(ledger_of(url, Settings(only_client=True))) as store:
         # Read first, to fail on a missing or older ledger: opening would create or migrate it.
         store.reads()
         opening = store.open(clock.now_us(), "ledger prune")
@@ -211,8 +203,6 @@ def _prune_briefly(url: str, clock: SystemClock, age_s: float | None) -> tuple[i
             store.renew()
         # The children of the deleted tasks can go now.
         return removed + steps.deleted + blobs.deleted, steps.deleted > 0
-    finally:
-        store.close()
 
 
 def _refuse_pending_intake(url: str, name: str) -> None:
@@ -234,12 +224,14 @@ def _refuse_pending_intake(url: str, name: str) -> None:
 
 
 def require_file(location: Location) -> None:
-    """Check that the file of a SQLite ledger exists.
+    """Check that the file of a SQLite ledger exists. A PostgreSQL ledger has none, and passes.
 
     Raises:
         InvalidInput: the ledger is in memory.
         LedgerUnavailable: the file does not exist.
     """
+    if location.remote:
+        return
     if location.path is None:
         raise InvalidInput("ledger", "a ledger in memory is private to its process; use a file")
     if not location.path.exists():

@@ -8,7 +8,7 @@ from functools import partial, wraps
 from typing import Any, Final, ParamSpec, TypeVar, get_args, get_origin, overload
 from uuid import uuid4
 
-from wsaios.definitions.calls import seconds
+from wsaios.definitions.calls import check_boolean, seconds
 from wsaios.engines.invoke.durable.exceptions import keep_texts
 from wsaios.engines.invoke.durable.journal import Journal
 from wsaios.engines.invoke.signatures.annotations import return_type
@@ -101,9 +101,8 @@ def step(
 
 
 def _check_options(timeout_s: float | None, editable: Sequence[str], *, approval: bool, remember: bool) -> None:
-    for name, value in {"approval": approval, "remember": remember}.items():
-        if not isinstance(value, bool):
-            raise InvalidInput(name, f"must be True or False, not {value!r:.80}")
+    check_boolean("approval", approval)
+    check_boolean("remember", remember)
     if timeout_s is not None:
         seconds("timeout_s", timeout_s)
         if not approval:

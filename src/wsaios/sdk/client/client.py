@@ -21,7 +21,6 @@ from collections.abc import (
 from contextlib import AbstractContextManager, aclosing, contextmanager
 from functools import cached_property
 from itertools import count
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overload
 
 import msgspec
@@ -140,9 +139,7 @@ class AsyncClient(ChatOperations, AsyncCalls):
             self._start_anew()
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *exc_info: object) -> None:
         await self.aclose()
 
     @property
@@ -506,9 +503,7 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         self._loop_thread.restart(self._inner._start_anew)  # noqa: SLF001  # `__aenter__` would start the thread
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.close()
 
     def close(self) -> None:

@@ -4,7 +4,6 @@ import asyncio
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from contextvars import ContextVar
-from types import TracebackType
 from typing import Any, Final, Self
 from weakref import WeakSet
 
@@ -116,9 +115,7 @@ class LifecycleMixin(ABC):
             raise
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *exc_info: object) -> None:
         """Stop the scheduler. After a SIGTERM, stop all schedulers on this loop, then exit by that signal."""
         await self._exit_block()
 

@@ -6,7 +6,7 @@ from typing import Any, Final, cast
 
 from msgspec.structs import replace
 
-from wsaios.batches.hosts.driver import TICK_S
+from wsaios.batches.hosts.driver import TICK_S, Rows
 from wsaios.batches.map.options import MapCall
 from wsaios.batches.page_batches import refusing_other_schedulers
 from wsaios.batches.plan.options.request import BatchRequest
@@ -65,16 +65,10 @@ class ClientHost(SharedHost):
             self._free_number += 1
         return newest
 
-    async def _upload(
-        self,
-        handler: str,
-        rows: Iterator[Mapping[str, object]],
-        options: dict[str, Any],
-        key: str,
-        meta: dict[str, Any],
-    ) -> Batch:
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
+        """Accept the batch, with the options that ``batch run`` would set on its handler."""
         key = _numbered(key, self._free_number)
-        await self._send_batch(BatchOpen(handler, plain(options), True, meta, key), rows)  # noqa: FBT003
+        await self._send_batch(BatchOpen(handler, plain(options | self._row_options), True, meta, key), rows())  # noqa: FBT003
         self._newest_number = self._free_number
         self._free_number += 1
         # On PostgreSQL, the scheduler knows the batch only once it has read it from the intake.

@@ -1,13 +1,13 @@
 """`map` on a scheduler in this process, which gets the functions and models that a call names and it lacks."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
-from wsaios.batches.hosts.driver import BatchListener
+from wsaios.batches.hosts.driver import BatchListener, Rows
 from wsaios.batches.map.job import MapJob
 from wsaios.batches.map.options import MapCall
 from wsaios.batches.plan.planner import BatchPlan, handler_options
@@ -85,18 +85,12 @@ class InProcessHost(SharedHost):
         self._plan = await super()._prepare(job)
         return self._plan
 
-    async def _upload(
-        self,
-        handler: str,
-        rows: Iterator[Mapping[str, object]],
-        options: dict[str, Any],
-        key: str,
-        meta: dict[str, Any],
-    ) -> Batch:
+    async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
+        """Accept the batch, with the options that ``batch run`` would set on its handler."""
         await self._add_handlers()
-        options = self._subtasks.options(options)
+        options = self._subtasks.options(options | self._row_options)
         key = batch_key_of(self._tenant, key) if self._tenant else key
-        counted = self._subtasks.rows(options, rows)
+        counted = self._subtasks.rows(options, rows())
         return await self._submissions.submit_many(handler, counted, options, keep=True, key=key, meta=meta)
 
     def _sibling(self) -> "InProcessHost":

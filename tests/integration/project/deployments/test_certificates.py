@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from tests.servers.certificates import server_context
-from wsaios.engines.http import HttpAction, Unreachable
+from wsaios.engines.http.action import HttpAction
+from wsaios.engines.http.errors import Unreachable
 
 
 async def no_content(reader, writer):

@@ -9,10 +9,10 @@ from typing import Any
 import httpcore
 import pytest
 
-from wsaios.engines.http import (
+from wsaios.engines.http.action import HttpAction
+from wsaios.engines.http.errors import (
     CallRefused,
     CallTimedOut,
-    HttpAction,
     HttpCallFailed,
     ReplyRefused,
     StatusFailed,
@@ -422,13 +422,6 @@ async def test_the_name_and_not_the_address_is_shown_to_tls() -> None:
     await action.aclose()
     server.close()
     await server.wait_closed()
-
-
-async def test_only_listed_ports_are_called(service: Service) -> None:
-    action = HttpAction(ports={80, 443})
-    with pytest.raises(CallRefused, match=rf"port {service.port} is not among the allowed ports \(80, 443\)"):
-        await action.call("GET", service.url, allow_private=True)
-    assert service.connections == 0
 
 
 async def test_closing_twice_and_calling_again_works(service: Service, action: HttpAction) -> None:

@@ -10,7 +10,7 @@ import pytest
 import structlog
 
 from tests.unit.engines.local.running import running
-from wsaios.engines.local import Context
+from wsaios.engines.invoke.context import Context
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.engine import Ended, ProgressReport, Verdict

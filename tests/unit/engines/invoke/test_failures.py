@@ -12,7 +12,7 @@ from tests.unit.engines.local.running import running
 from wsaios.engines.invoke.arguments import arguments_of
 from wsaios.engines.invoke.failures import MAX_FRAMES, MAX_MESSAGE_CHARS, MAX_TRACEBACK_CHARS, failure_of
 from wsaios.engines.invoke.handlers import Handler
-from wsaios.engines.local import GiveUp, RetryAfter
+from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Attempt, Verdict
 from wsaios.kernel.tasks.task import Failure

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-import wsaios.engines.local as wsaios_local
-from wsaios.engines.invoke.handlers import Handler
-from wsaios.engines.local import Context, Handlers
+import wsaios.engines.invoke.context as wsaios_context
+from wsaios.engines.invoke.context import Context
+from wsaios.engines.invoke.handlers import Handler, Handlers
 from wsaios.kernel.errors import InvalidInput
 
 
@@ -113,7 +113,7 @@ def by_annotation(a: int, about: Context) -> None: ...
 def by_optional_annotation(about: Context | None = None) -> None: ...
 
 
-def by_dotted_annotation(about: wsaios_local.Context) -> None: ...
+def by_dotted_annotation(about: wsaios_context.Context) -> None: ...
 
 
 def by_unknown_text(about: wsaios.Context, other: missing.Thing) -> None: ...  # type: ignore[name-defined] # noqa: F821 # as in code that imports for type checkers only

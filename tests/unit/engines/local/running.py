@@ -10,7 +10,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.kernel.ports.engine import (
     Attempt,
     AttemptRef,

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 
 from tests.unit.engines.local.running import LANES, running
 from wsaios.engines.invoke.execution import Execution
-from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.kernel.ports.engine import Attempt, AttemptRef, Ended, Receipt, Report, Verdict, Work
 
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from wsaios.engines.local import Handlers
+from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 from wsaios.engines.local.leader import LocalLeader

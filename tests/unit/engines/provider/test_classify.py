@@ -9,7 +9,7 @@ from urllib.error import HTTPError
 import httpx
 import pytest
 
-from wsaios.engines.http import StatusFailed, TooManyRequests
+from wsaios.engines.http.errors import StatusFailed, TooManyRequests
 from wsaios.engines.invoke.failures import failure_of, response_body_of
 from wsaios.engines.provider.classify import classify
 from wsaios.engines.provider.retry_after import parse_retry_after

@@ -6,7 +6,8 @@ from collections import Counter
 from tests.conformance.engine.remote import Wire, WorkerEnd, engine_without_scheduler, no_load
 from tests.polling import eventually
 from wsaios.config.sections.lanes import RemoteLane
-from wsaios.engines.local import Handlers, LocalEngine
+from wsaios.engines.invoke.handlers import Handlers
+from wsaios.engines.local.engine import LocalEngine
 from wsaios.engines.remote.messages import Offer, Registration
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.ports.engine import Attempt, Ended, Work

@@ -32,7 +32,7 @@ from wsaios.definitions.provider_batch_options import check_url
 from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handler
 from wsaios.engines.invoke.signatures.annotations import arguments_taken
-from wsaios.inference.models import BatchedFunction, BuiltInHandler, ModelHandler, resolve
+from wsaios.inference.models import BatchedFunction, ModelHandler, resolve
 from wsaios.inference.serving.kept_vectors import CachingHandler
 from wsaios.inference.serving.registry import Models
 from wsaios.inference.weights import may_be_on_server
@@ -203,7 +203,7 @@ def add_callee(
 
 def _built_in_function(model: ModelHandler, models: Models, *, cache: bool) -> BatchedFunction:
     """Return the function to register for a built-in model."""
-    if cache and isinstance(model.handler, BuiltInHandler):
+    if cache:
         caching = CachingHandler(model.handler.model, ModelConfig().cache_ttl_s)
         return models.cached_built_in.setdefault(model.name, caching)
     return model.handler
