@@ -4,7 +4,7 @@ The scheduler chooses the rows: at most `batch_size`, after at most 10 ms of wai
 urgent task waits only for a call that has already started.
 """
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from wsaios.definitions.model_inputs import estimate_tokens
@@ -68,10 +68,6 @@ class TokenLimited(Instance):
     async def generate(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Pass the call on."""
         return await self._model.generate(inputs)
-
-    def stream(self, given: ModelInput) -> AsyncIterator[ModelOutput]:
-        """Pass the call on."""
-        return self._model.stream(given)
 
     async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Request the vectors in as many requests as necessary, one after another."""

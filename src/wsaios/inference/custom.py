@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any
@@ -75,13 +75,6 @@ class CustomModel(Instance):
                         on_piece(index, word)
                         await asyncio.sleep(self._instance.word_delay_s)
         return outputs
-
-    async def stream(self, given: ModelInput) -> AsyncIterator[ModelOutput]:
-        """Yield the whole text as one piece."""
-        (output,) = await self.generate([given])
-        if isinstance(output, Exception):
-            raise output
-        yield output
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Call the instance's `embed` with a list."""

@@ -2,8 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from wsaios.config.sections.models import ModelConfig
@@ -71,14 +71,6 @@ class Pool:
                 raise
             # If a failed load were raised, the engine would bisect the rows and load again for each half.
             return [error] * len(inputs)
-
-    async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
-        """Yield a text piece by piece. The instance is busy until the generator ends or is closed."""
-        async with self.use() as model:
-            pieces = model.stream(given)
-            async with aclosing(pieces) if isinstance(pieces, AsyncGenerator) else nullcontext():
-                async for piece in pieces:
-                    yield piece
 
     def use(self) -> AbstractAsyncContextManager[Instance]:
         """Lend the least busy instance for a block, after loading it if necessary."""

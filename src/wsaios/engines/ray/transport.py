@@ -43,7 +43,6 @@ class RayTransport:
         self._problem = ""
         self.connected = False
         self.size = config.ray.actors
-        self.slots = config.ray.slots
         self.min_size, self.max_size = config.ray.bounds
 
     def resize(self, size: int) -> int:

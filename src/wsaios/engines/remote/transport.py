@@ -43,12 +43,11 @@ class CopyTransport(SchedulerTransport, Protocol):
 
 @runtime_checkable
 class WorkerPool(Protocol):
-    """A scheduler's end that also starts the workers. `size` is their wanted number, and each has `slots`."""
+    """A scheduler's end that also starts the workers. `size` is their wanted number."""
 
     size: int
     min_size: int
     max_size: int
-    slots: int
 
     def resize(self, size: int) -> int:
         """Change the number of workers within its bounds, and return the new number. Surplus ones are drained."""

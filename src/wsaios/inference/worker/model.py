@@ -84,15 +84,6 @@ class WorkerModel(Instance):
         """Generate a text for each input."""
         return await self._outputs("generate", inputs)
 
-    async def stream(self, given: ModelInput) -> AsyncGenerator[ModelOutput, None]:
-        """Yield a text as it is generated. Closing the generator stops the generation."""
-        async with aclosing(self._ask(Run(next(self._numbers), "stream", [given]))) as replies:
-            async for reply in replies:
-                (output,) = _outputs_of(reply) if reply.piece is None else [ModelOutput(reply.piece)]
-                if isinstance(output, Exception):
-                    raise output
-                yield output
-
     async def generate_pieces(
         self, inputs: Sequence[ModelInput], on_piece: Callable[[int, str], bool]
     ) -> list[ModelOutput | Exception]:

@@ -1,6 +1,6 @@
 """The interface to a model, and the values that cross it."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -149,9 +149,6 @@ class Model(Protocol):
 
     async def generate(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Generate a text for each input."""
-
-    def stream(self, given: ModelInput) -> AsyncIterator[ModelOutput]:
-        """Yield a text piece by piece. The last piece has the finish reason and the token counts."""
 
     async def embed(self, inputs: Sequence[ModelInput]) -> Sequence[ModelOutput | Exception]:
         """Compute a vector for each input."""

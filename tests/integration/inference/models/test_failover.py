@@ -80,7 +80,8 @@ async def test_an_at_most_once_request_fails_over_from_a_draining_vllm(service, 
 async def test_a_stream_fails_over_before_its_first_piece(spare):
     with refusing_url() as url:
         async with loaded(endpoints=primary_and_standby(url, spare.url)) as model:
-            assert "".join([piece.value async for piece in model.stream(question())]) == "TEA"
+            (output,) = await model.generate([question(stream=True)])
+    assert output.value == "TEA"
 
 
 @pytest.mark.parametrize("status", [429, 503])

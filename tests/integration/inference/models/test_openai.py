@@ -53,12 +53,6 @@ async def test_a_missing_vector_is_unusable(service):
             await model.embed([question(), question()])
 
 
-async def test_a_stream_yields_pieces_and_ends_with_the_counts(service):
-    async with loaded(base_url=service.url) as model:
-        pieces = [piece async for piece in model.stream(question("té"))]
-    assert pieces == [ModelOutput("T"), ModelOutput("É"), ModelOutput("", "stop", 7, 2)]
-
-
 @pytest.mark.parametrize("reply", [None, chat("TEA")], ids=["streamed", "the server does not stream"])
 async def test_the_parameter_stream_gives_the_whole_text(service, reply):
     service.script = lambda _: reply

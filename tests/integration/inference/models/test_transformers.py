@@ -6,7 +6,6 @@ import math
 import os
 import subprocess
 import sys
-from contextlib import aclosing
 from pathlib import Path
 
 import pytest
@@ -160,18 +159,24 @@ async def test_a_response_format_is_added_to_the_prompt(smol):
 
 @on_shared_loop
 async def test_a_stream_yields_pieces_and_ends_with_the_counts(smol):
-    pieces = [piece async for piece in smol.stream(ask(FRANCE, stop="is P"))]
-    assert len(pieces) > 3
-    assert "".join(piece.value for piece in pieces) == "The capital of France "
-    assert (pieces[-1].finish_reason, pieces[-1].input_tokens) == ("stop", 37)
+    pieces = []
+    (output,) = await smol.answer([ask(FRANCE, stop="is P")], on_piece=lambda _, piece: pieces.append(piece) or True)
+    assert len(pieces) > 2
+    assert output.value == "The capital of France "
+    assert output.value.startswith("".join(pieces))
+    assert (output.finish_reason, output.input_tokens) == ("stop", 37)
 
 
 @on_shared_loop
 async def test_a_cancelled_call_stops_generating(smol, monkeypatch):
     monkeypatch.setattr(worker, "CANCEL_GRACE_S", 3600)
     # A negative penalty makes it repeat itself, for far longer than this test's time limit.
-    async with aclosing(smol.stream(ask(STORY, max_tokens=8000, frequency_penalty=-2))) as pieces:
-        await anext(pieces)
+    endless = ask(STORY, max_tokens=8000, frequency_penalty=-2)
+    begun = asyncio.Event()
+    call = asyncio.create_task(smol.answer([endless], on_piece=lambda *_: begun.set() or True))
+    await begun.wait()
+    call.cancel()
+    await asyncio.wait([call])
     (output,) = await smol.answer([ask(FRANCE)])
     assert "Paris" in output.value
 
