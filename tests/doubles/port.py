@@ -15,8 +15,6 @@ class SimPort:
     The sink's return value is never awaited, so it must be a future and not a coroutine.
     """
 
-    name = "simulated"
-
     def __init__(self, engine: SimEngine, clock: SimClock) -> None:
         self._engine = engine
         self._clock = clock
