@@ -1,10 +1,10 @@
-"""A step starts without a query of the ledger only if it is certainly new."""
+"""A step starts, and a function ends, without a query of the ledger only if the core knows the answer."""
 
 import pytest
 
 from tests.unit.scheduler.core.cancelled_functions import after_a_step
 from tests.unit.scheduler.rig import Rig
-from wsaios.kernel.functions.durable import StepRecord, StepWait
+from wsaios.kernel.functions.durable import STEPS, StepRecord, StepWait
 from wsaios.kernel.ports.durable_events import ReadSteps, WatchStep, WriteStep
 from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.ports.events import Reported
@@ -110,3 +110,65 @@ def test_a_step_can_end_while_its_function_is_not_running():
     (ref,) = running(rig)
     rig.step(ReadSteps("read", *ref, ""))
     assert [step.result for step in rig.replies["read"].steps] == [b"7"]
+
+
+def reads_back(rig, ref, verdict=Verdict.SUCCEEDED):
+    """End a function, and return whether the core asks the ledger for its steps."""
+    failure = None if verdict == Verdict.SUCCEEDED else Failure("OSError", "the disk is full")
+    launched = rig.launch(Reported(None, [Ended(*ref, verdict, result=b"1", failure=failure)]))
+    rig.land(launched)
+    while rig.told:
+        rig.land(rig.launch())
+    return any(getattr(query, "collection", "") == STEPS for query in launched.effects.commit.questions)
+
+
+def with_child(stored=0):
+    """Return a rig, and the attempts of a function and of the child that it waits for."""
+    rig, ref = restarted_with_steps(stored)
+    asks_for(rig, ref, "child")
+    return rig, ref, running(rig)[-1]
+
+
+def succeed(rig, ref):
+    rig.step(Reported(None, [Ended(*ref, Verdict.SUCCEEDED, result=b"7")]))
+
+
+def test_a_function_whose_steps_have_all_succeeded_ends_without_reading_them():
+    rig, ref, child = with_child()
+    succeed(rig, child)
+    assert not reads_back(rig, ref)
+
+
+def test_a_function_that_returns_before_its_child_has_it_cancelled():
+    rig, ref, _ = with_child()
+    assert reads_back(rig, ref)
+    assert not rig.core.table.tasks
+
+
+def test_steps_are_read_back_if_an_earlier_attempt_has_stored_some():
+    rig, ref, child = with_child(stored=1)
+    succeed(rig, child)
+    assert reads_back(rig, ref)
+
+
+def test_steps_are_read_back_if_one_has_failed():
+    rig, ref, child = with_child()
+    rig.step(Reported(None, [Ended(*child, Verdict.GIVEN_UP, failure=Failure("ValueError", "no such order"))]))
+    assert reads_back(rig, ref)
+
+
+def test_a_rebuilt_core_reads_the_steps_back():
+    rig, ref, child = with_child()
+    succeed(rig, child)
+    rig.rebuild()
+    rig.step()
+    rig.step(WatchStep("second", *ref, StepWait("second", "call", "echo"), NewTask("echo", b"{}")))
+    assert len(rig.core.table.tasks) == 2
+    assert reads_back(rig, ref)
+    assert not rig.core.table.tasks
+
+
+def test_a_function_that_fails_has_its_steps_read_back():
+    rig, ref, child = with_child()
+    succeed(rig, child)
+    assert reads_back(rig, ref, Verdict.GIVEN_UP)
