@@ -46,7 +46,7 @@ class Leader(Protocol):
         request: "Request[A]",
         *,
         keeps_slot: bool = False,
-        is_alone: Callable[[str], bool] | None = None,  # noqa: ARG002  # only the scheduler's own loop can use it
+        is_alone: Callable[[str], bool] | None = None,  # noqa: ARG002  # only the engine's own loop can use it
     ) -> "asyncio.Future[A]":
         """Do what `ask` does, but return a future of the running event loop.
 
@@ -119,9 +119,10 @@ class Answer(msgspec.Struct, array_like=True, tag=1):
         """Return the answer that raises `error` in the caller."""
         return cls(request_id, error=encode_error(error))
 
-    def settle(self, future: "Future[Any]", kind: "type[Request[Any]]") -> None:
+    def settle(self, future: "Future[Any] | asyncio.Future[Any]", kind: "type[Request[Any]]") -> None:
         """Complete the future of a request of class `kind`, unless it was cancelled."""
-        if not future.set_running_or_notify_cancel():
+        is_awaited = future.set_running_or_notify_cancel() if isinstance(future, Future) else not future.done()
+        if not is_awaited:
             return
         if self.error is not None:
             future.set_exception(decode_error(self.error))

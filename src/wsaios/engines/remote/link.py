@@ -12,6 +12,7 @@ class Link(Generic[T]):
     def __init__(self) -> None:
         self.sent = 0
         self.received = 0
+        self.acknowledged = 0
         self.unacknowledged: deque[tuple[int, T]] = deque()
         self._sent_at_check = 0
 
@@ -23,6 +24,7 @@ class Link(Generic[T]):
 
     def acknowledge(self, number: int) -> None:
         """Forget the outgoing messages up to this number."""
+        self.acknowledged = max(self.acknowledged, number)
         while self.unacknowledged and self.unacknowledged[0][0] <= number:
             self.unacknowledged.popleft()
 
