@@ -1,5 +1,7 @@
 """The measures of durable functions."""
 
+from msgspec.structs import replace
+
 from benchmarks.catalogue.beside_dbos import beside_both_forms
 from benchmarks.harness.figures import Baseline, Figure, Measure
 
@@ -30,7 +32,24 @@ def durable_measures(earlier: str, *, quick: bool) -> list[Measure]:
         Measure("durable.memory", "durable_memory", memory, {"few": few, "many": many}, repeats_itself=True),
         Measure("durable.ledger", "agent_ledger", ledger, {"short": short, "long": long}, repeats_itself=True),
         *_client_measures(earlier, quick=quick),
+        _worker_measure(earlier, quick=quick),
     ]
+
+
+def _worker_measure(earlier: str, *, quick: bool) -> Measure:
+    """Describe the measure of `wsaios work`. The target of its ratios to 0.15.0 is at most 0.8."""
+    figures = []
+    for case, subject in (("steps", "durable step"), ("requests", "request")):
+        on_worker = Figure(f"worker_{case}_ms", f"CPU per {subject} on a worker", "ms")
+        embedded = Figure(f"embedded_{case}_ms", f"CPU per {subject}, embedded", "ms")
+        for figure in (on_worker, embedded):
+            baseline = Baseline(earlier, key=f"earlier_{figure.key}")
+            figures.append(replace(figure, baseline=baseline))
+            figures.append(Figure(baseline.key, f"{earlier}: {figure.label}", "ms", detail=True))
+        beside_embedded = Baseline("embedded", key=embedded.key)
+        figures.append(Figure(on_worker.key, f"{on_worker.label}, beside embedded", "ms", beside_embedded))
+    size = {"tasks": 1, "steps": 20, "requests": 5} if quick else {"tasks": 10, "steps": 200, "requests": 25}
+    return Measure("durable.worker", "worker_cpu", tuple(figures), {"earlier": earlier, **size})
 
 
 def _client_measures(earlier: str, *, quick: bool) -> list[Measure]:
