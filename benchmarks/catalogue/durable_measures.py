@@ -10,6 +10,7 @@ def durable_measures(earlier: str, *, quick: bool) -> list[Measure]:
     """List the measures. The targets of their ratios are at least 1.6 and 8, at most 1.5, and at most 12."""
     speed = (
         *beside_both_forms("one_per_s", "steps of one durable function on PostgreSQL", "/s", earlier),
+        *beside_both_forms("cpu_ms", "CPU per step of one durable function", "ms", earlier),
         *beside_both_forms("many_per_s", "steps of 1,000 functions at once", "/s", earlier),
     )
     few, many = (100, 1_000) if quick else (1_000, 100_000)

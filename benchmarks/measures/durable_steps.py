@@ -1,10 +1,11 @@
-"""Measure the steps per second of durable functions, and of DBOS workflows on the same PostgreSQL server."""
+"""Measure the rate and the CPU time of steps in durable functions, and in DBOS workflows on the same server."""
 
 from collections.abc import Sequence
 from typing import Final
 
 from benchmarks.comparison.runner import PEERS, install_peers
-from benchmarks.harness.figures import Values, prefixed
+from benchmarks.harness.cpu_time import descendants_cpu_s
+from benchmarks.harness.figures import MS, Values, prefixed
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
@@ -17,7 +18,7 @@ _STEPS_EACH: Final = 5
 
 
 def measure(job: Job) -> Values:
-    """Time one function of `steps` steps, and `functions` functions of five steps at once."""
+    """Time one function of `steps` steps, and `functions` of five steps at once. CPU times include PostgreSQL."""
     install_peers()
     with Servers() as servers:
 
@@ -37,6 +38,13 @@ def _rates(job: Job, *command: str, case: str = "functions") -> Values:
     functions = job.number("functions")
     with program(*command) as run_case:
         run_case(f"{case} {_WARM_UP}")
+        run_case(f"{case} 1 {steps // 10}")
+        before_s = descendants_cpu_s()
         one_s = run_case(f"{case} 1 {steps}")
+        cpu_s = descendants_cpu_s() - before_s
         many_s = run_case(f"{case} {functions} {_STEPS_EACH}")
-    return {"one_per_s": [steps / one_s], "many_per_s": [functions * _STEPS_EACH / many_s]}
+    return {
+        "one_per_s": [steps / one_s],
+        "cpu_ms": [cpu_s * MS / steps],
+        "many_per_s": [functions * _STEPS_EACH / many_s],
+    }
