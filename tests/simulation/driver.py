@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from hashlib import blake2b
 from random import Random
 from typing import Final
@@ -279,6 +280,8 @@ class Driver:
         self.invariants.everything()
         old = self.core
         self.begin(self.ledger.reopen(self.clock.now_us()), died=False)
+        if pending_commits:
+            self._land_late(pending_commits[0])
         heard = [report for event in events if isinstance(event, Reported) for report in event.reports]
         coming = [report for event in self.inbox if isinstance(event, Reported) for report in event.reports]
         self.core.inherit(old, [pending.effects for pending in pending_commits], reports=[*heard, *coming])
@@ -295,6 +298,18 @@ class Driver:
         self._together = len(standing)
         for token in sorted(waiting):
             self.world.answer(token, None, Unacknowledged(str(error)))
+
+    def _land_late(self, failed: PendingCommit) -> None:
+        """A failed commit reaches the reopened ledger, as one from a session without the leader's lock can."""
+        if not failed.effects.commit.writes():
+            return
+        try:
+            with suppress(LedgerBroken):
+                failed.land()
+        except Fenced:
+            self.met["a failed commit arrives after the rebuild"] += 1
+        else:
+            raise Red(Check.LEADER, "a failed commit was not fenced after the ledger had been reopened")
 
     def _let_go(self, effects: Effects, told: Committed | None, death: Mishap | None) -> None:
         for reply in effects.replies:

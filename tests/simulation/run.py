@@ -83,6 +83,7 @@ MUST_BE_MET: Final = frozenset(
         "ended by TimedOut",
         "taken in during a commit",
         "a commit behind another one",
+        "a failed commit arrives after the rebuild",
         "a work beyond the slots",
         "a task calls back",
         "a batch calls back",

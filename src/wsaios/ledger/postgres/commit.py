@@ -1,7 +1,7 @@
 """Write commits to PostgreSQL, each in one transaction that first locks the owner row.
 
 An ordinary commit is one statement, so the server may complete it after this process has given up or died. That is safe
-because the same session holds the leader lock: nobody can open or reopen the ledger until the statement has ended.
+because opening or reopening the ledger changes the epoch in the owner row: the statement ends before that, or fails.
 """
 
 import math
@@ -91,7 +91,7 @@ class CommitWriter:
         """
         purged = 0
         try:
-            if self._fits_one_statement(batch):
+            if self._has_functions and one_statement.fits(batch, one_statement.MAX_BYTES):
                 await self._send_together(batch)
             else:
                 purged = await self._send_separately(batch)
@@ -102,10 +102,14 @@ class CommitWriter:
         self._failpoint("ledger.after_commit")
         return purged
 
-    def _fits_one_statement(self, batch: PreparedCommit) -> bool:
-        if batch.purged or not self._has_functions:
-            return False
-        return one_statement.fits(write for _, writes in batch.families for write in writes)
+    def never_splits(self) -> bool:
+        """Return whether every commit that fits into one statement is sent as one."""
+        return self._has_functions and self._timeout_s == math.inf
+
+    async def write_as_one(self, batch: PreparedCommit) -> None:
+        """Do what `write` does, if the commit fits and the writer `never_splits`. After an error, drop the session."""
+        await self._send_together(batch)
+        self._failpoint("ledger.after_commit")
 
     async def _send_together(self, batch: PreparedCommit) -> None:
         began_s = time.monotonic()

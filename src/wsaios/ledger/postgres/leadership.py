@@ -20,6 +20,7 @@ import asyncio
 import socket
 import time
 from collections.abc import Collection
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import asyncpg
@@ -84,6 +85,14 @@ async def claim_of(session: Session) -> LeaderClaim:
         left_us = 0
     # A pid check is not enough: a container may share this host name and have its own pids.
     return LeaderClaim(named, holder, left_us, gone and locked is None, clean)
+
+
+async def end_loop_sessions(session: Session) -> None:
+    """Terminate the sessions of earlier epochs' `LoopWriter`s. One of them may still have the owner row locked."""
+    for (pid,) in await session.rows("loop_sessions"):
+        # Another user's session stays. The new epoch then waits for its statement, and fences the later ones.
+        with suppress(asyncpg.InsufficientPrivilegeError):
+            await _as_login(session, "lock_break", pid)
 
 
 async def _as_login(session: Session, name: str, pid: int) -> Any:

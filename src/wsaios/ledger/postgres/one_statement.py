@@ -4,7 +4,7 @@ Each write statement of commit.sql becomes a temporary function, and a SELECT ca
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import cache, lru_cache
 from operator import length_hint
 from typing import Any, Final, NamedTuple
@@ -14,7 +14,7 @@ from asyncpg.exceptions import PostgresError
 
 from wsaios.ledger.postgres.driver.errors import is_lost
 from wsaios.ledger.postgres.driver.session import Session, Statement, named
-from wsaios.ledger.prepared import Write
+from wsaios.ledger.prepared import PreparedCommit, Write
 
 MAX_BYTES: Final = 8 << 20
 """The approximate size of the largest commit that is sent as one statement."""
@@ -44,9 +44,15 @@ async def create_functions(session: Session) -> bool:
     return True
 
 
-def fits(writes: Iterable[Write]) -> bool:
-    """Return whether the parameters of all these writes are small enough for one statement."""
-    return sum(_size_bytes(value) for write in writes for value in _arguments(write)) <= MAX_BYTES
+def fits(batch: PreparedCommit, max_bytes: int) -> bool:
+    """Return whether a commit can be one statement whose parameters take about `max_bytes` at most."""
+    size_bytes = 0
+    for _, writes in batch.families:
+        for write in writes:
+            size_bytes += sum(map(_size_bytes, write.parameters.values()))
+            if size_bytes > max_bytes:
+                return False
+    return not batch.purged
 
 
 async def send(session: Session, writes: Sequence[Write]) -> Mismatch | None:

@@ -8,19 +8,20 @@ Details of the design in docs/adr/0022:
 - If fewer than 16 events are pending, they wait for the commit to finish, because a step for each would take the GIL
   from the ledger thread.
 - A commit of outcomes that nothing waits for is delayed by up to 1 ms, to share it with the next submission.
+- If the ledger offers it, the event loop writes a small commit itself. The next commit then waits, whatever its size.
 - While pruning waits for the ledger, every other step takes no events, so that pruning progresses under load.
 """
 
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.kernel.ports.engine import Report
 from wsaios.kernel.ports.events import Effects, Event, Reported
-from wsaios.kernel.ports.ledger import Commit, Committed
+from wsaios.kernel.ports.ledger import Commit, Committed, LoopWrite
 from wsaios.scheduler.runtime.call_thread import CallThread
 from wsaios.scheduler.runtime.state_watchers import Call
 
@@ -66,7 +67,7 @@ class CommitPipeline:
 
         Args:
             ledger: The ledger's name, for error messages.
-            thread: Runs the writes.
+            thread: Runs the writes that block.
             on_done: Called on the event loop whenever a write finishes.
         """
         self._ledger = ledger
@@ -74,16 +75,28 @@ class CommitPipeline:
         self._on_done = on_done
         self._pending_commits: deque[PendingCommit] = deque()
         self._broken = False
+        self._loop_write: asyncio.Task[Committed] | None = None
 
     def send(self, pending: PendingCommit, write: Callable[[], Committed] | None) -> None:
         """Queue a commit. If `write` is None it writes nothing, and completes as soon as the earlier ones have."""
+        is_alone = not self._pending_commits and not self._broken
         self._pending_commits.append(pending)
-        if write is not None:
+        if write is None:
+            return
+        if is_alone and isinstance(write, LoopWrite) and (writing := write.on_loop()) is not None:
+            self._loop_write = asyncio.create_task(self._write_on_loop(pending, writing), name="wsaios-commit")
+            pending.committed = self._loop_write
+        else:
             pending.committed = self._thread.call(self._write_unless_broken, pending, write)
-            pending.committed.add_done_callback(self._write_done)
+        pending.committed.add_done_callback(self._write_done)
+
+    async def finish_loop_write(self) -> None:
+        """Wait until the event loop writes nothing, so that a call on the ledger's thread comes after all commits."""
+        if self._loop_write is not None:
+            await asyncio.wait([self._loop_write])
 
     def write_now(self, write: Callable[[], Committed]) -> None:
-        """Block until the commits in flight are durable, and then this write, which has no effects."""
+        """Block until this write of facts is durable, after the commits in flight that may have facts too."""
         self._thread.call_blocking(self._write_unless_broken, PendingCommit(), write)
 
     def completed(self) -> PendingCommit | None:
@@ -112,12 +125,26 @@ class CommitPipeline:
         pending_commits = self._pending_commits
         if not pending_commits:
             return True
+        if self._loop_write is not None:
+            return False
         return size >= _MIN_PIPELINED_ROWS and len(pending_commits) < _MAX_IN_FLIGHT and not self.exclusive()
 
     def _write_done(self, committed: "asyncio.Future[Committed]") -> None:
         # Mark the exception as retrieved: when several commits fail, the loop reads only the first error.
         _ = committed.cancelled() or committed.exception()
+        if committed is self._loop_write:
+            self._loop_write = None
         self._on_done()
+
+    async def _write_on_loop(self, pending: PendingCommit, writing: Awaitable[Committed]) -> Committed:
+        begun_s = time.perf_counter()
+        try:
+            committed = await writing
+        except BaseException:
+            self._broken = True
+            raise
+        pending.write_s = time.perf_counter() - begun_s
+        return committed
 
     def _write_unless_broken(self, pending: PendingCommit, write: Callable[[], Committed]) -> Committed:
         if self._broken:

@@ -277,6 +277,7 @@ class Loop:
         self._stopping = True
         self._wake()
         await asyncio.gather(self._driver, return_exceptions=True)
+        await self._pipeline.finish_loop_write()
         if self._lease is not None:
             self._lease.stop()
         await self._engine.stop()

@@ -212,11 +212,10 @@ def test_a_mismatch_has_the_same_error_at_any_size(owner, admin, monkeypatch, ma
         ("releases", list(range(200))),
     ],
 )
-def test_every_kind_of_row_counts_towards_the_size(monkeypatch, family, rows):
-    ((_, writes),) = prepare("ledger", Commit(1, NOW_US, **{family: rows}), MAKERS).families
-    assert one_statement.fits(writes)
-    monkeypatch.setattr(one_statement, "MAX_BYTES", len(TEXT))
-    assert not one_statement.fits(writes)
+def test_every_kind_of_row_counts_towards_the_size(family, rows):
+    batch = prepare("ledger", Commit(1, NOW_US, **{family: rows}), MAKERS)
+    assert one_statement.fits(batch, one_statement.MAX_BYTES)
+    assert not one_statement.fits(batch, len(TEXT))
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, READ_ONLY
 from wsaios.ledger.postgres.driver.watchdog import Watchdog
 from wsaios.ledger.statements import statements
 
-Purpose = Literal["owner", "reader", "maintenance", "intake"]
+Purpose = Literal["owner", "commits", "reader", "maintenance", "intake"]
 _RESPONSE_TIMEOUT_S: Final = 60.0
 CLOSE_TIMEOUT_S: Final = 2.0
 _PREFETCH: Final = 64
@@ -31,11 +31,13 @@ _BY_INDEX: Final = {
 }
 # Override the role's or database's defaults, which are meant for other clients. Sessions enforce their own timeouts.
 _OVERRIDES: Final = {"statement_timeout": "0", "default_transaction_read_only": "off"}
+_WRITING: Final = {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"}
 _SETTINGS: Final[Mapping[Purpose, Mapping[str, str]]] = {
-    "owner": {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"},
+    "owner": _WRITING,
+    "commits": _WRITING,
     "reader": {**_BY_INDEX, "default_transaction_read_only": "on"},
     "maintenance": {},
-    "intake": {**_BY_INDEX, "synchronous_commit": "on", "default_transaction_isolation": "read committed"},
+    "intake": _WRITING,
 }
 
 

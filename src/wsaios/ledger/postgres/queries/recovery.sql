@@ -15,6 +15,18 @@ WHERE locktype = 'advisory' AND granted AND objsubid = 2 AND classid = 146507399
     AND objid = (hashtext(btrim(current_setting('search_path'), '"'))::bigint & 4294967295)::oid AND pid <> pg_backend_pid()
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
 
+-- name: loop_session_mark
+-- Mark this session as one that commits for the leader without holding its lock. A shared lock never has to wait.
+-- The keys from 1465073993 to 1465074063 have other uses.
+SELECT pg_advisory_lock_shared(1465073992, hashtext(btrim(current_setting('search_path'), '"')));
+
+-- name: loop_sessions
+-- Select the server pids of the sessions that have run loop_session_mark.
+SELECT pid FROM pg_locks
+WHERE locktype = 'advisory' AND objsubid = 2 AND classid = 1465073992
+    AND objid = (hashtext(btrim(current_setting('search_path'), '"'))::bigint & 4294967295)::oid
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
+
 -- name: session_busy
 -- Check whether a session is making progress. It is if its state changed in the last second, if the server has been
 -- running its statement or waiting for a lock for less than a minute (the leader's own response timeout), or if another
