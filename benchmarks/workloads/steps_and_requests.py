@@ -7,6 +7,7 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Final
 
 from openai import AsyncOpenAI
 from openai.types.chat import ChatCompletion
@@ -15,6 +16,9 @@ from benchmarks.peers.conversation import MODEL, Messages, converse
 from benchmarks.peers.protocol import time_cases
 from wsaios import AsyncClient, Context, Scheduler
 from wsaios.clients import async_http_client, durable
+
+_TIMEOUT_S: Final = 120.0
+"""Without a timeout, a client would not wait for the worker to start."""
 
 scheduler = Scheduler()
 scheduler.add_model(MODEL)
@@ -58,7 +62,7 @@ async def _main(setup: str) -> None:
 
         async def run(handler: str, count: int) -> None:
             task = await submitter.submit(handler, {"count": count})
-            if await task.result() != count:
+            if await task.result(_TIMEOUT_S) != count:
                 raise AssertionError(f"a task has left out some of its {handler}")
 
         async def steps(count: int) -> None:
