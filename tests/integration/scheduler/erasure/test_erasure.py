@@ -8,13 +8,13 @@ import pytest
 from tests.integration.scheduler.erasure import contents, shop
 from tests.integration.server.access.service import started
 from tests.polling import eventually
-from wsaios import AsyncClient, Client, Erased
+from wsaios import AsyncClient, Client, Context, Erased, Scheduler
 from wsaios.kernel.erasure.owners import UNOWNED_ANSWERS
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownTask
 from wsaios.kernel.storage.blobs import Blob
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
-from wsaios.scheduler.service.erasure import service
+from wsaios.scheduler.service.erasure import scope, service
 from wsaios.scheduler.service.storage.blobs import PART_BYTES
 from wsaios.sdk.admin.maintenance import prune
 
@@ -268,3 +268,28 @@ async def test_a_scheduler_that_stops_leaves_no_erasure_running(monkeypatch):
     async with shop.build(SQLITE) as scheduler:
         assert not (await scheduler.erase(tenant="ann")).finished
     assert not [task for task in asyncio.all_tasks() - before if "Eraser" in repr(task)]
+
+
+async def test_descendants_are_found_between_pages_of_other_tasks(url, monkeypatch):
+    monkeypatch.setattr(scope, "PAGE", 3)
+    scheduler = Scheduler(url)
+
+    @scheduler.handler()
+    async def leaf() -> None:
+        pass
+
+    @scheduler.handler()
+    async def parent(context: Context) -> None:
+        for name in "abc":
+            await context.wait_for(name)
+            await context.call(f"call {name}", "leaf")
+
+    async with scheduler:
+        root = await scheduler.submit("parent")
+        for name in "abc":
+            others = await scheduler.submit_many("leaf", [{}] * 7)
+            await scheduler.wait(others.id)
+            await scheduler.signal_task(root.id, name)
+        await root.result()
+        assert (await scheduler.erase(task=root.id)).tasks == 4
+        assert len(await scheduler.tasks()) == 21

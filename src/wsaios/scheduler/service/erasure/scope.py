@@ -1,7 +1,7 @@
 """Find the work and the other things that an erasure covers."""
 
 from collections.abc import AsyncIterator, Iterable
-from typing import Final
+from typing import Final, cast
 
 import msgspec
 
@@ -9,7 +9,7 @@ from wsaios.kernel.chats import records as chats
 from wsaios.kernel.costs import accounts
 from wsaios.kernel.erasure.erasures import Erasure
 from wsaios.kernel.functions.durable import end_of
-from wsaios.kernel.ids import encode, join, millisecond_of
+from wsaios.kernel.ids import Prefix, decode, encode, join, millisecond_of
 from wsaios.kernel.ports.filters import ID_MAX, BatchFilter, TaskFilter
 from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey, RunsBefore, TaskView
 from wsaios.kernel.storage.record import Record
@@ -75,8 +75,9 @@ class Scope:
 
     async def tasks(self, states: tuple[int, ...] = ()) -> AsyncIterator[list[TaskView]]:
         """Yield pages of the tasks in these states, or in any, oldest first."""
+        where = TaskFilter(states, self.tenant, work=self._work())
         after = self._after
-        while page := await self._inspector.task_views(TaskFilter(states, self.tenant), after, PAGE):
+        while page := await self._inspector.task_views(where, after, PAGE):
             after = page[-1].row.id
             if covered := list(filter(self.covers_task, page)):
                 yield covered
@@ -110,6 +111,12 @@ class Scope:
                 return
             yield page
             low = page[-1].key + "\0"
+
+    def _work(self) -> dict[str, int]:
+        """Return the ids that `covers` looks for, with their numbers."""
+        if self.erasure.is_whole_tenant:
+            return {}
+        return {name: decode(name, cast("Prefix", accounts.kind_of(name))) for name in self._roots | self.progress.work}
 
     async def _runs_before(self, before: int) -> list[Run]:
         return (await self._reads.asked(RunsBefore(before, (), PAGE, self.tenant, with_input=False))).runs
