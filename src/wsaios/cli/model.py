@@ -7,7 +7,7 @@ import typer
 
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import ConfigOption, JsonOption
-from wsaios.cli.terminal.output import plain, print_json, print_lines, table
+from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, table
 
 model = typer.Typer(name="model", help="List models, and download local ones.", no_args_is_help=True)
 
@@ -45,7 +45,4 @@ def pull(
         from wsaios.inference import models
 
         folder = models.pull(name)
-        if as_json:
-            print_json({"model": name, "folder": str(folder)})
-        else:
-            print_lines([f"{name} is in {folder}"])
+        print_result({"model": name, "folder": str(folder)}, [f"{name} is in {folder}"], as_json=as_json)

@@ -7,7 +7,7 @@ import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
-from wsaios.cli.terminal.output import print_json, print_lines, table
+from wsaios.cli.terminal.output import print_json, print_lines, print_result, table
 from wsaios.kernel.errors import InvalidInput
 
 state = typer.Typer(name="state", help="Read and write the shared state.", no_args_is_help=True)
@@ -57,10 +57,7 @@ def set_value(
     with open_client(ledger, as_json=as_json) as client:
         expected = None if if_version is None else {key: if_version}
         version = client.state.update({key: _parsed(value)}, expected_versions=expected)[key]
-        if as_json:
-            print_json({"version": version})
-        else:
-            print_lines([f"{key} has version {version}"])
+        print_result({"version": version}, [f"{key} has version {version}"], as_json=as_json)
 
 
 @state.command("delete")
@@ -70,10 +67,7 @@ def delete_value(
     """Delete a key and everything below it."""
     with open_client(ledger, as_json=as_json) as client:
         deleted = client.state.delete(key, expected_version=if_version)
-        if as_json:
-            print_json({"deleted": deleted})
-        else:
-            print_lines([f"{key} is deleted" if deleted else f"{key} had no value"])
+        print_result({"deleted": deleted}, [f"{key} is deleted" if deleted else f"{key} had no value"], as_json=as_json)
 
 
 @state.command()

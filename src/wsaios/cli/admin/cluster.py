@@ -8,7 +8,7 @@ import typer
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import ConfigOption, JsonOption
 from wsaios.cli.exit_codes import TRY_AGAIN
-from wsaios.cli.terminal.output import plain, print_json, print_lines
+from wsaios.cli.terminal.output import plain, print_result
 from wsaios.kernel.errors import InputError
 
 if TYPE_CHECKING:
@@ -31,10 +31,7 @@ def status(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
         if configured is None:
             raise InputError(config or FILE_NAME, "", 'names no cluster; add [cluster] etcd = ["http://HOST:2379"]')
         cluster = asyncio.run(cluster_status(configured))
-    if as_json:
-        print_json(plain(cluster))
-    else:
-        print_lines(_lines(cluster))
+    print_result(plain(cluster), _lines(cluster), as_json=as_json)
     if cluster.leader is None:
         raise typer.Exit(TRY_AGAIN)
 

@@ -10,7 +10,7 @@ import typer
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.exit_codes import OK, SOME_FAILED
-from wsaios.cli.terminal.output import print_json, print_lines
+from wsaios.cli.terminal.output import print_json, print_lines, print_result
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.system import shell
 
@@ -166,10 +166,7 @@ def prune(
         rows = pruned(ledger, older_than_days)
         if advice := compact(ledger):
             print_stderr(advice)
-        if as_json:
-            print_json({"rows": rows})
-        else:
-            print_lines([f"{amount(rows, 'row')} removed"])
+        print_result({"rows": rows}, [f"{amount(rows, 'row')} removed"], as_json=as_json)
         raise typer.Exit(OK)
 
 

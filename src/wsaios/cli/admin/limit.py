@@ -6,7 +6,7 @@ import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
-from wsaios.cli.terminal.output import fields, plain, print_json, print_lines
+from wsaios.cli.terminal.output import fields, plain, print_json, print_lines, print_result
 from wsaios.kernel.costs.quota import QuotaView
 from wsaios.kernel.costs.usage import format_cost, marked_cost
 from wsaios.kernel.tasks.limit import LimitView
@@ -30,10 +30,7 @@ def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> 
 
     with open_client(ledger, as_json=as_json) as client:
         views = client.limit()
-        if as_json:
-            print_json([plain(view) for view in views])
-        else:
-            print_lines(limit_lines(views))
+        print_result([plain(view) for view in views], limit_lines(views), as_json=as_json)
 
 
 @limit.command()
@@ -48,10 +45,7 @@ def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = F
         if not matches:
             known = ", ".join(view.limit.on for view in views) or "none"
             raise InvalidInput("on", f"there is no limit for {on!r}; known limits: {known}")
-        if as_json:
-            print_json(plain(matches[0]))
-        else:
-            print_lines(limit_fields(matches[0]))
+        print_result(plain(matches[0]), limit_fields(matches[0]), as_json=as_json)
 
 
 @limit.command("set")

@@ -6,7 +6,7 @@ import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
-from wsaios.cli.terminal.output import print_json, print_lines
+from wsaios.cli.terminal.output import print_result
 
 
 def policy(
@@ -47,7 +47,4 @@ def policy(
     with open_client(ledger, as_json=as_json) as client:
         wanted: Any = given(name, values or [])
         ordering = client.order_by(wanted, fair_share=shares(weights or [], fair_share=fair_share))
-        if as_json:
-            print_json(msgspec.to_builtins(ordering))
-        else:
-            print_lines(policy_lines(ordering))
+        print_result(msgspec.to_builtins(ordering), policy_lines(ordering), as_json=as_json)

@@ -7,7 +7,7 @@ import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
-from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.cli.terminal.output import print_result, printable, table
 from wsaios.kernel.monitoring.alert import Alert
 
 alert = typer.Typer(name="alert", help="Show alerts and the actions taken in response.", no_args_is_help=True)
@@ -24,10 +24,7 @@ def list_alerts(
     with open_client(ledger, as_json=as_json) as client:
         listing = client.alerts(limit=limit)
     alerts = [*listing.active, *listing.history]
-    if as_json:
-        print_json(listing)
-    else:
-        print_lines(_lines(alerts) if alerts else ["no alerts"])
+    print_result(listing, _lines(alerts) if alerts else ["no alerts"], as_json=as_json)
 
 
 def _lines(alerts: list[Alert]) -> Iterator[str]:

@@ -12,7 +12,7 @@ import typer
 from wsaios.cli.anomalies.options import AnomalyOptions
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.exit_codes import SOME_FAILED
-from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.cli.terminal.output import print_result, printable, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.config.convert import convert
 from wsaios.config.sections.anomalies import ForecastConfig
@@ -38,10 +38,7 @@ def anomalies(options: AnomalyOptions) -> None:
             raise too_short[0]
     for skipped in too_short:
         print_stderr(f"wsaios: skipped {printable(str(skipped))}")
-    if options.as_json:
-        print_json(per_series)
-    else:
-        print_lines(line for findings in per_series for line in _lines(findings))
+    print_result(per_series, (line for findings in per_series for line in _lines(findings)), as_json=options.as_json)
     if any(findings.anomalies for findings in per_series):
         raise typer.Exit(SOME_FAILED)
 

@@ -9,7 +9,7 @@ import typer
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import JsonOption, LedgerOption
-from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.cli.terminal.output import print_json, print_lines, print_result, printable, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
@@ -66,10 +66,7 @@ def show(
         turns = _with_client(ledger, lambda ask: last_turns(ask, tenant, name, last or MAX_NUMBER))
         if not turns:
             raise _unknown(name, tenant)
-    if as_json:
-        print_json(turns)
-    else:
-        print_lines(chat_lines(turns))
+    print_result(turns, chat_lines(turns), as_json=as_json)
 
 
 @chat.command()

@@ -9,7 +9,7 @@ from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.common.struct_options import command_of
 from wsaios.cli.goal.options import AddOptions, FeedbackOptions, GoalArgument, UpdateOptions
-from wsaios.cli.terminal.output import print_json, print_lines, printable
+from wsaios.cli.terminal.output import print_json, print_lines, print_result, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
@@ -181,7 +181,4 @@ def _find(client: "Client", name: str) -> "GoalView":
 def _print(goal: "GoalView", *, as_json: bool) -> None:
     from wsaios.cli.goal.views import goal_fields
 
-    if as_json:
-        print_json(goal)
-    else:
-        print_lines(goal_fields(goal))
+    print_result(goal, goal_fields(goal), as_json=as_json)

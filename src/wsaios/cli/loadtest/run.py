@@ -13,7 +13,7 @@ import typer
 from wsaios.cli.common.errors import exit_with_error, reporting_errors
 from wsaios.cli.exit_codes import INTERRUPTED, SOME_FAILED
 from wsaios.cli.loadtest.options import LoadTestOptions
-from wsaios.cli.terminal.output import print_json, print_lines, printable, table
+from wsaios.cli.terminal.output import print_result, printable, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.config.sections.cluster import check_url
 from wsaios.kernel.errors import InvalidInput, Unauthenticated
@@ -37,10 +37,7 @@ def loadtest(options: LoadTestOptions) -> None:
         key = checked_key(test.url, os.environ[options.key_env])
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             report = runner.run(run(test, key, lambda step: print_stderr(f"{step_name(step)} for {step.seconds:g} s")))
-    if options.as_json:
-        print_json(report)
-    else:
-        print_lines(_lines(report))
+    print_result(report, _lines(report), as_json=options.as_json)
     for note in report.notes:
         print_stderr(f"wsaios: {note}")
     if options.chart is not None:

@@ -19,7 +19,7 @@ from wsaios.cli.common.options import (
     MetricsPortOption,
 )
 from wsaios.cli.start_up import START_UP
-from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
 
@@ -176,10 +176,7 @@ def drain(
     """Stop sending tasks to a worker. It exits when its running calls have finished."""
     with open_client(ledger, as_json=as_json) as client:
         view = client.drain_worker(name)
-        if as_json:
-            print_json(plain(view))
-        else:
-            print_lines([f"{view.id} is draining; calls still running: {view.running}"])
+        print_result(plain(view), [f"{view.id} is draining; calls still running: {view.running}"], as_json=as_json)
 
 
 @worker.command()

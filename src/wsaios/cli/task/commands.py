@@ -11,7 +11,7 @@ import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption, LimitOption, TaskArgument, TasksArgument
-from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import Forbidden, InvalidInput
 
@@ -107,10 +107,7 @@ def clean_ups(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> No
 
     with open_client(ledger, as_json=as_json) as client:
         records = client.unfinished_clean_ups()
-        if as_json:
-            print_json([plain(record) for record in records])
-        else:
-            print_lines(clean_up_lines(records))
+        print_result([plain(record) for record in records], clean_up_lines(records), as_json=as_json)
 
 
 @task.command()
@@ -168,10 +165,7 @@ def history(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: Json
 
     with open_client(ledger, as_json=as_json) as client:
         transitions = client.history(task_id)
-        if as_json:
-            print_json([plain(transition) for transition in transitions])
-        else:
-            print_lines(transition_lines(transitions))
+        print_result([plain(transition) for transition in transitions], transition_lines(transitions), as_json=as_json)
 
 
 @task.command()
@@ -196,10 +190,7 @@ def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
     """Explain what a task is waiting for, since when, and how many tasks are ahead of it."""
     with open_client(ledger, as_json=as_json) as client:
         explanation = client.why(task_id)
-        if as_json:
-            print_json(plain(explanation))
-        else:
-            print_lines(map(printable, str(explanation).splitlines()))
+        print_result(plain(explanation), map(printable, str(explanation).splitlines()), as_json=as_json)
 
 
 @task.command()
@@ -266,10 +257,7 @@ def resume(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: Jso
         return
     with open_client(ledger, as_json=as_json) as client:
         client.resume(target)
-        if as_json:
-            print_json({"id": target, "state": "resumed"})
-        else:
-            print_lines([f"{target} is resumed"])
+        print_result({"id": target, "state": "resumed"}, [f"{target} is resumed"], as_json=as_json)
 
 
 @task.command()
@@ -318,7 +306,4 @@ def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str],
             client.status(task_id)
         for task_id in task_ids:
             state = act(client, task_id)
-            if as_json:
-                print_json({"id": task_id, "state": state})
-            else:
-                print_lines([f"{task_id} is {state}"])
+            print_result({"id": task_id, "state": state}, [f"{task_id} is {state}"], as_json=as_json)

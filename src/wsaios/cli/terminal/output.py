@@ -38,6 +38,14 @@ def print_lines(lines: Iterable[str]) -> None:
     write(f"{line}\n" for line in lines)
 
 
+def print_result(value: object, lines: Iterable[str], *, as_json: bool) -> None:
+    """Print a command's result: `value` with ``--json``, and otherwise `lines`."""
+    if as_json:
+        print_json(value)
+    else:
+        print_lines(lines)
+
+
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> Iterator[str]:
     """Yield the lines of a table. Each column is as wide as its widest cell; numeric columns are right-aligned."""
     cells = [[_first_line(_cell(value)) for value in row] for row in rows]

@@ -8,7 +8,7 @@ import typer
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.exit_codes import INTERRUPTED, SOME_FAILED
-from wsaios.cli.terminal.output import plain, print_json, print_lines, printable
+from wsaios.cli.terminal.output import plain, print_result, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.cli.workflow.runs import parse_input
 from wsaios.cli.workflow.versions import NameArgument
@@ -105,10 +105,7 @@ def rollout_status(name: NameArgument, ledger: LedgerOption = None, *, as_json: 
 
 
 def _show(latest: "Rollout", *, as_json: bool) -> None:
-    if as_json:
-        print_json(plain(latest))
-    else:
-        print_lines([_line(latest)])
+    print_result(plain(latest), [_line(latest)], as_json=as_json)
 
 
 def _line(latest: "Rollout") -> str:

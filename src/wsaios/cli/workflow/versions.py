@@ -7,7 +7,7 @@ import typer
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import JsonOption, LedgerOption
-from wsaios.cli.terminal.output import plain, print_json, print_lines, printable, table
+from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, printable, table
 
 if TYPE_CHECKING:
     from wsaios.kernel.workflows.run import Published
@@ -82,10 +82,7 @@ def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *,
 
         first, second = (_canonical_lines(client, name) for name in (one, other))
         lines = [printable(line) for line in unified_diff(first, second, one, other, lineterm="")]
-        if as_json:
-            print_json({"same": not lines, "diff": lines})
-        else:
-            print_lines(lines or ["they are the same"])
+        print_result({"same": not lines, "diff": lines}, lines or ["they are the same"], as_json=as_json)
 
 
 @published.command()
@@ -164,10 +161,7 @@ async def _watch(folder: str, ledger: str | None, *, as_json: bool) -> None:
     async with AsyncClient(ledger) as client:
         async for changes in Folder(folder, client).follow():
             for change in changes:
-                if as_json:
-                    print_json(change._asdict())
-                else:
-                    print_lines(map(printable, str(change).splitlines()))
+                print_result(change._asdict(), map(printable, str(change).splitlines()), as_json=as_json)
 
 
 def _number(text: str) -> int:
