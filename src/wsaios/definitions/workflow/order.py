@@ -6,7 +6,7 @@ it deterministic, at a cost of O(V log V + E).
 
 from collections import deque
 from collections.abc import Sequence
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 from typing import NamedTuple
 
 Links = Sequence[Sequence[int]]
@@ -29,27 +29,24 @@ def children_of(parents: Links) -> list[list[int]]:
     return children
 
 
-def ordered(parents: Links, children: Links, rank: Sequence[int] | None = None) -> StepOrder:
-    """Sort the steps topologically. Among ready steps the lowest `rank` goes first; by default, the first defined.
+def ordered(parents: Links, children: Links) -> StepOrder:
+    """Sort the steps topologically. Among ready steps, the first defined goes first.
 
-    `rank` is a permutation of 0, 1, 2, … A step's depth is the number of steps before it on the longest path to it.
+    A step's depth is the number of steps before it on the longest path to it.
     """
     left = [len(own_parents) for own_parents in parents]
-    ranks: Sequence[int] = range(len(left)) if rank is None else rank
-    at = ranks if rank is None else sorted(range(len(left)), key=rank.__getitem__)
-    heap = [ranks[number] for number, count in enumerate(left) if not count]
-    heapify(heap)
+    heap = [number for number, count in enumerate(left) if not count]
     depth = [0] * len(left)
     steps: list[int] = []
     while heap:
-        number = at[heappop(heap)]
+        number = heappop(heap)
         steps.append(number)
         below = depth[number] + 1
         for child in children[number]:
             depth[child] = max(depth[child], below)
             left[child] -= 1
             if not left[child]:
-                heappush(heap, ranks[child])
+                heappush(heap, child)
     return StepOrder(steps, depth)
 
 
@@ -63,19 +60,6 @@ def heights(order: Sequence[int], children: Links, weights: Sequence[float]) -> 
         below = [height[child] for child in children[number]]
         height[number] = weights[number] + (max(below) if below else 0.0)
     return height
-
-
-def by_critical_path(parents: Links, children: Links, weights: Sequence[float] | None = None) -> list[int]:
-    """Return ranks for `ordered` that prefer the step with the longest remaining path.
-
-    `weights` are the steps' lengths, such as their past durations in seconds. By default all are equal.
-    """
-    height = heights(ordered(parents, children).steps, children, weights or [1.0] * len(parents))
-    order = sorted(range(len(parents)), key=lambda number: (-height[number], number))
-    ranks = [0] * len(parents)
-    for rank, number in enumerate(order):
-        ranks[number] = rank
-    return ranks
 
 
 def cycles(parents: Links, children: Links) -> list[list[int]]:

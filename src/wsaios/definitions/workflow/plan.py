@@ -1,12 +1,11 @@
 """A validated, ordered definition that is ready to run. The ledger stores only its canonical JSON."""
 
-from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
 from wsaios.definitions.workflow.definition import Definition, Step, version_of
-from wsaios.definitions.workflow.order import by_critical_path, children_of, ordered
+from wsaios.definitions.workflow.order import children_of, ordered
 from wsaios.definitions.workflow.pause import gc_paused
 
 _DECODER: Final = msgspec.json.Decoder(Definition)
@@ -49,14 +48,6 @@ class WorkflowPlan(msgspec.Struct, frozen=True):
     def ends(self) -> list[int]:
         """The steps that no other step depends on. A run returns their results if the definition has no `output`."""
         return [number for number, children in enumerate(self.children) if not children]
-
-    def critical_first(self, seconds: Sequence[float] | None = None) -> list[int]:
-        """Return a topological order that prefers the step with the longest remaining path.
-
-        `seconds` gives each step's duration, by step number. By default all are equal.
-        """
-        ranks = by_critical_path(self.parents, self.children, seconds)
-        return ordered(self.parents, self.children, ranks).steps
 
 
 def plan_of(content: bytes) -> WorkflowPlan:

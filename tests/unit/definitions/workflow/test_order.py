@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from tests.unit.definitions.workflow.texts import CEL
 from wsaios.definitions.workflow.check import check_text
-from wsaios.definitions.workflow.order import by_critical_path, children_of, cycles, ordered, unreached
+from wsaios.definitions.workflow.order import children_of, cycles, ordered, unreached
 from wsaios.kernel.errors import InvalidDefinition
 
 Parents = list[list[int]]
@@ -56,32 +56,6 @@ def test_the_depth_is_the_longest_way_to_a_step(parents: Parents) -> None:
     order = ordered(parents, children_of(parents))
     generations = list(nx.topological_generations(graph_of(parents)))
     assert {number: depth for depth, each in enumerate(generations) for number in each} == dict(enumerate(order.depth))
-
-
-@given(dags(), st.data())
-def test_by_critical_path_the_step_with_the_longest_way_to_the_end_comes_first(
-    parents: Parents, data: st.DataObject
-) -> None:
-    weights = [float(data.draw(st.integers(1, 9))) for _ in parents]
-    children = children_of(parents)
-    order = ordered(parents, children, by_critical_path(parents, children, weights)).steps
-    assert sorted(order) == list(range(len(parents)))
-    graph = graph_of(parents)
-
-    def height(number: int) -> float:
-        ways = nx.descendants(graph, number) | {number}
-        part = graph.subgraph(ways)
-        best: dict[int, float] = {}
-        for each in reversed(list(nx.topological_sort(part))):
-            best[each] = weights[each] + max((best[child] for child in part.successors(each)), default=0.0)
-        return best[number]
-
-    done: set[int] = set()
-    for number in order:
-        able = [each for each in range(len(parents)) if each not in done and set(parents[each]) <= done]
-        assert number in able
-        assert height(number) == max(map(height, able))
-        done.add(number)
 
 
 @given(graphs())

@@ -131,10 +131,8 @@ def diamond() -> WorkflowPlan:
     return plan(f"name: n\nsteps:\n{steps}")
 
 
-def test_steps_may_be_taken_by_the_longest_way_to_the_end() -> None:
+def test_among_ready_steps_the_first_defined_comes_first() -> None:
     assert diamond().order == [0, 1, 2, 3, 4]
-    assert diamond().critical_first() == [0, 2, 1, 3, 4]
-    assert diamond().critical_first([1.0, 9.0, 1.0, 1.0, 1.0]) == [0, 1, 2, 3, 4]
 
 
 @pytest.mark.parametrize(
