@@ -9,7 +9,7 @@ import msgspec
 
 from wsaios.kernel.cut_off import BEFORE_ANSWER
 from wsaios.kernel.ids import decode
-from wsaios.kernel.reports.views import Status
+from wsaios.kernel.reports.views import Status, clipped
 from wsaios.kernel.states import State
 from wsaios.scheduler.requests import ListTasks, Responder
 
@@ -61,5 +61,4 @@ async def _unsuccessful(ledger: Responder, batch: int) -> AsyncIterator[Status]:
 
 def one_line(message: str, chars: int = _MESSAGE_CHARS) -> str:
     """Shorten an error message to one line without control characters."""
-    line = " ".join(_NOISE.sub(" ", message).split())
-    return line if len(line) <= chars else f"{line[: chars - 1]}…"
+    return clipped(" ".join(_NOISE.sub(" ", message).split()), chars)

@@ -1,7 +1,7 @@
 """``wsaios ledger``: check, back up, restore, copy, prune and repair a ledger."""
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from datetime import timedelta
 from typing import Annotated
 
@@ -55,7 +55,6 @@ def backup(
         else:
             print_lines([f"{file}: {size:,} bytes; verify it with `wsaios ledger check --ledger {shell.quote(file)}`"])
             print_lines([f"to restore it, do not copy it over the ledger, but run `{restoring}`"])
-        raise typer.Exit(OK)
 
 
 @ledger_app.command()
@@ -78,7 +77,6 @@ def restore(
             print_json({"file": file, "replaced": kept and str(kept)})
         else:
             print_lines([f"{file} is restored" + (f"; the replaced ledger is kept as {kept}" if kept else "")])
-        raise typer.Exit(OK)
 
 
 @ledger_app.command("repair-clock")
@@ -99,7 +97,6 @@ def repair_clock(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
             print_lines([f"the ledger's time is set back by {ahead}, and with it {amount(tasks, 'waiting task')}"])
         else:
             print_lines(["the ledger's time is not ahead of the clock"])
-        raise typer.Exit(OK)
 
 
 @ledger_app.command()
@@ -118,11 +115,8 @@ def copy(
         from wsaios.kernel.reports.views import amount
         from wsaios.sdk.admin.copy import copy as copied
 
-        progress = progress_for(quiet=as_json)
-        try:
+        with closing(progress_for(quiet=as_json)) as progress:
             done = copied(source, target, progress)
-        finally:
-            progress.close()
         if as_json:
             print_json({"rows": done.rows, "earlier": done.earlier, "tables": done.tables})
         else:
@@ -135,7 +129,6 @@ def copy(
                     "from now on, start schedulers only on the copy; otherwise waiting tasks would run in both ledgers",
                 ]
             )
-        raise typer.Exit(OK)
 
 
 @ledger_app.command()
@@ -167,7 +160,6 @@ def prune(
         if advice := compact(ledger):
             print_stderr(advice)
         print_result({"rows": rows}, [f"{amount(rows, 'row')} removed"], as_json=as_json)
-        raise typer.Exit(OK)
 
 
 @contextmanager
@@ -185,7 +177,5 @@ def _copy_progress(*, quiet: bool) -> Iterator[Callable[[int, int], None]]:
             begun = True
         progress.advance(done)
 
-    try:
+    with closing(progress):
         yield advance
-    finally:
-        progress.close()

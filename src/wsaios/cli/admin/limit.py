@@ -9,6 +9,7 @@ from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import fields, plain, print_json, print_lines, print_result
 from wsaios.kernel.costs.quota import QuotaView
 from wsaios.kernel.costs.usage import format_cost, marked_cost
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.tasks.limit import LimitView
 
 limit = typer.Typer(name="limit", help="Show and change limits and quotas.", no_args_is_help=True)
@@ -37,7 +38,6 @@ def list_limits(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> 
 def show(on: OnArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Show one limit and its current usage."""
     from wsaios.cli.common.views import limit_fields
-    from wsaios.kernel.errors import InvalidInput
 
     with open_client(ledger, as_json=as_json) as client:
         views = client.limit()
@@ -81,7 +81,6 @@ def set_limit(
 ) -> None:
     """Save a limit in the ledger, replacing the previous one for the same target."""
     from wsaios.definitions.limits import given
-    from wsaios.kernel.errors import InvalidInput
 
     with open_client(ledger, as_json=as_json) as client:
         wanted = given(on, running or [], rate or [], learn)
@@ -121,8 +120,6 @@ def set_quota(
 
     The period is a calendar month in UTC, unless wsaios.toml sets another.
     """
-    from wsaios.kernel.errors import InvalidInput
-
     with open_client(ledger, as_json=as_json) as client:
         if cost is None and tokens is None:
             raise InvalidInput("quota", "pass --cost or --tokens; to remove a quota, use `wsaios limit remove-quota`")

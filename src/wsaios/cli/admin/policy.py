@@ -2,6 +2,7 @@
 
 from typing import Annotated, Any
 
+import msgspec
 import typer
 
 from wsaios.cli.common.connect import open_client
@@ -39,8 +40,6 @@ def policy(
 
     The choice is saved in the ledger. Tasks that are already waiting are reordered gradually.
     """
-    import msgspec
-
     from wsaios.cli.common.views import policy_lines
     from wsaios.definitions.ordering import given, shares
 

@@ -12,6 +12,7 @@ from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import print_json, print_lines, print_result, printable, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.reports.views import amount
 
 if TYPE_CHECKING:
     from wsaios.scheduler.api.chats import Ask
@@ -101,7 +102,6 @@ def delete(
     name: ChatArgument, *, tenant: TenantOption = "", ledger: LedgerOption = None, as_json: JsonOption = False
 ) -> None:
     """Stop a chat, and permanently delete its turns and files."""
-    from wsaios.kernel.reports.views import amount
     from wsaios.scheduler.requests import DeleteChat
 
     with reporting_errors(as_json=as_json):

@@ -1,10 +1,13 @@
 """Options and arguments that several commands share."""
 
+import json
 import re
 from enum import StrEnum
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
+
+from wsaios.kernel.errors import InvalidInput
 
 RUN_ID: Final = re.compile(r"run_[0-9][0-9a-z]*")
 """Recognises a run id in an argument that also accepts a file or a workflow name."""
@@ -62,3 +65,23 @@ TasksArgument = Annotated[
     list[str], typer.Argument(metavar="ID...", help="Ids of tasks, such as task_0s9vgx7540800.", show_default=False)
 ]
 BatchArgument = Annotated[str, typer.Argument(metavar="ID", help="The id of a batch, such as batch_0s9vgx7540800.")]
+DataOption = Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")]
+ReasonOption = Annotated[str, typer.Option("--reason", help="Reason to record in each task's history.")]
+WatchOption = Annotated[
+    str | None,
+    typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
+]
+RulesOption = Annotated[
+    str | None,
+    typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
+]
+
+
+def event_data(text: str) -> Any:
+    """Parse the value of ``--data`` for a signal."""
+    try:
+        return json.loads(text)
+    except RecursionError:
+        raise InvalidInput("--data", "it is nested too deeply") from None
+    except ValueError as error:
+        raise InvalidInput("--data", f"this is not JSON: {error}") from None

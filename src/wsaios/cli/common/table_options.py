@@ -4,8 +4,6 @@ from typing import Annotated
 
 import typer
 
-_PANEL = "Input file (detected if omitted)"
-
 FormatOption = Annotated[
     str | None,
     typer.Option(
@@ -13,28 +11,23 @@ FormatOption = Annotated[
         metavar="FORMAT",
         help="Input format: csv, tsv, text (one value per line), json, jsonl, xlsx, parquet, tagged (PubMed, "
         "RIS), or documents (one row per file).",
-        rich_help_panel=_PANEL,
     ),
 ]
 EncodingOption = Annotated[
     str | None,
-    typer.Option(
-        "--encoding", metavar="NAME", help="Input encoding, such as utf-8, gb18030 or cp1252.", rich_help_panel=_PANEL
-    ),
+    typer.Option("--encoding", metavar="NAME", help="Input encoding, such as utf-8, gb18030 or cp1252."),
 ]
 DelimiterOption = Annotated[
     str | None,
-    typer.Option(
-        "--delimiter", metavar="CHARACTER", help="Field separator, such as ';' or tab.", rich_help_panel=_PANEL
-    ),
+    typer.Option("--delimiter", metavar="CHARACTER", help="Field separator, such as ';' or tab."),
 ]
 DecimalOption = Annotated[
     str | None,
-    typer.Option("--decimal", metavar="MARK", help="Decimal separator: '.' or ','.", rich_help_panel=_PANEL),
+    typer.Option("--decimal", metavar="MARK", help="Decimal separator: '.' or ','."),
 ]
 HeaderLineOption = Annotated[
     int | None,
-    typer.Option("--header-line", metavar="NUMBER", help="Line that holds the column names.", rich_help_panel=_PANEL),
+    typer.Option("--header-line", metavar="NUMBER", help="Line that holds the column names."),
 ]
 QuotingOption = Annotated[
     str | None,
@@ -42,7 +35,6 @@ QuotingOption = Annotated[
         "--quoting",
         metavar="standard|none",
         help="Whether quotes in CSV or TSV files enclose values or are literal text.",
-        rich_help_panel=_PANEL,
     ),
 ]
 SkipOption = Annotated[
@@ -51,7 +43,6 @@ SkipOption = Annotated[
         "--skip",
         metavar="headers,hidden",
         help="Skip extra header rows, a sheet's hidden rows, or both. Other rows keep their ids.",
-        rich_help_panel=_PANEL,
     ),
 ]
 SkipInputOption = Annotated[
@@ -62,7 +53,6 @@ SkipInputOption = Annotated[
         help="Leave out rows whose placeholders are all empty (blank), extra header rows, or a sheet's hidden rows. "
         "Use blank:COLUMN, as the last value, to leave out rows where that one placeholder is empty. "
         "Repeat the option to name a column of each input.",
-        rich_help_panel=_PANEL,
     ),
 ]
 IncludeOption = Annotated[
@@ -72,7 +62,6 @@ IncludeOption = Annotated[
         metavar="blank,headers,hidden",
         help="Treat these rows as data: those whose placeholders are all empty (blank), repeated header rows, or a "
         "sheet's hidden rows.",
-        rich_help_panel=_PANEL,
     ),
 ]
 SheetOption = Annotated[
@@ -81,7 +70,6 @@ SheetOption = Annotated[
         "--sheet",
         metavar="NAME",
         help="Which sheet of an .xlsx file to read, or '*' for all that have the needed columns.",
-        rich_help_panel=_PANEL,
     ),
 ]
 OcrOption = Annotated[

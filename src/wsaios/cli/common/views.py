@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from wsaios.batches.rows.stored_parts import split_in
 from wsaios.batches.trial.method import method_fields, method_of
 from wsaios.cli.common.transcript import part_text
-from wsaios.cli.terminal.output import fields, plain, printable, table
+from wsaios.cli.terminal.output import fields, plain, printable, table, utc
 from wsaios.definitions.transcripts.messages import response_messages
 from wsaios.kernel.costs.usage import format_usage, marked_cost
 from wsaios.kernel.functions.clean_ups import UnfinishedCleanUp
@@ -18,7 +18,7 @@ from wsaios.kernel.functions.transcript import Part
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.models.cascade import cascade_status
 from wsaios.kernel.policy import CriticalPath, Ordering
-from wsaios.kernel.reports.views import BatchView, Status, Transition, about, amount, format_rate
+from wsaios.kernel.reports.views import BatchView, Status, Transition, about, amount, clipped, format_rate
 from wsaios.kernel.tasks.limit import LimitView
 from wsaios.kernel.tasks.stage import Queue
 
@@ -258,7 +258,7 @@ def task_fields(status: Status, arguments: dict[str, Any] | None = None) -> Iter
             ("finish reason", status.finish_reason),
             ("truncated", status.truncated or None),
             ("progress", " ".join(part for part in (progress, status.note) if part)),
-            *((name.removesuffix("_at"), _utc(getattr(status, name))) for name in times),
+            *((name.removesuffix("_at"), utc(getattr(status, name))) for name in times),
             ("arguments", None if arguments is None else msgspec.json.encode(arguments).decode()),
         ]
     )
@@ -299,7 +299,7 @@ def open_wait_lines(steps: Iterable[TaskStep]) -> Iterator[str]:
     """Format in full what the open waits show, if `step_lines` has had to clip it."""
     for step in steps:
         shown = msgspec.json.encode(step.show).decode()
-        if step.state == "waiting" and _clipped(shown, _SHORT) != shown:
+        if step.state == "waiting" and clipped(shown, _SHORT) != shown:
             yield from (printable(f"{step.name} shows: {shown}"), "")
 
 
@@ -307,7 +307,7 @@ def _step_outcome(step: TaskStep) -> str:
     value = step.show if step.state == "waiting" else step.result
     if step.kind != "wait_for" and (words := _words_of_response(value)):
         return words
-    text = _clipped(step.error or ("" if value is None else msgspec.json.encode(value).decode()), _SHORT)
+    text = clipped(step.error or ("" if value is None else msgspec.json.encode(value).decode()), _SHORT)
     return f"{text} (sent by {step.sent_by})".lstrip() if step.sent_by else text
 
 
@@ -319,11 +319,7 @@ def _words_of_response(result: object) -> str:
 
 def _short_part(part: Part) -> str:
     """Return the words of an answer, or the call of a tool, on one line. Reasoning is left to the transcript."""
-    return "" if part["type"] == "reasoning" else _clipped(" ".join(part_text(part).splitlines()), _SHORT_ANSWER)
-
-
-def _clipped(text: str, max_chars: int) -> str:
-    return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
+    return "" if part["type"] == "reasoning" else clipped(" ".join(part_text(part).splitlines()), _SHORT_ANSWER)
 
 
 def transition_lines(history: Iterable[Transition]) -> Iterator[str]:
@@ -383,9 +379,4 @@ def _learned(view: LimitView) -> str:
 
 def shortened(text: str | None) -> str:
     """Return the first line of a string, truncated to 100 characters."""
-    line = (text or "").partition("\n")[0]
-    return line if len(line) <= _SHORT else f"{line[: _SHORT - 1]}…"
-
-
-def _utc(at: Any) -> str | None:
-    return None if at is None else f"{at:%Y-%m-%d %H:%M:%S} UTC"
+    return clipped((text or "").partition("\n")[0], _SHORT)

@@ -1,6 +1,5 @@
 """Check the options of ``wsaios loadtest``, run it, and print its report."""
 
-import asyncio
 import math
 import os
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ import msgspec
 import typer
 
 from wsaios.cli.common.errors import exit_with_error, reporting_errors
+from wsaios.cli.common.event_loop import run_loop
 from wsaios.cli.exit_codes import INTERRUPTED, SOME_FAILED
 from wsaios.cli.loadtest.options import LoadTestOptions
 from wsaios.cli.terminal.output import print_result, printable, table
@@ -21,7 +21,6 @@ from wsaios.monitoring.loadtest.chart import chart, step_name
 from wsaios.monitoring.loadtest.results import Report, Step
 from wsaios.monitoring.loadtest.run import LoadTest, run
 from wsaios.monitoring.loadtest.target import ChatRequest, TaskRequest
-from wsaios.registry.event_loop import loop_factory
 from wsaios.transport.http.connection import checked_key
 
 _USERS: Final = "1000,2000,5000,10000"
@@ -35,8 +34,7 @@ def loadtest(options: LoadTestOptions) -> None:
         if not os.environ.get(options.key_env, "").strip():
             raise Unauthenticated(f"{test.url} needs a key; set {options.key_env}")
         key = checked_key(test.url, os.environ[options.key_env])
-        with asyncio.Runner(loop_factory=loop_factory()) as runner:
-            report = runner.run(run(test, key, lambda step: print_stderr(f"{step_name(step)} for {step.seconds:g} s")))
+        report = run_loop(run(test, key, lambda step: print_stderr(f"{step_name(step)} for {step.seconds:g} s")))
     print_result(report, _lines(report), as_json=options.as_json)
     for note in report.notes:
         print_stderr(f"wsaios: {note}")

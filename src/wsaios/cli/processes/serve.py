@@ -17,6 +17,8 @@ from wsaios.cli.common.options import (
     LogFormatOption,
     MetricsHostOption,
     MetricsPortOption,
+    RulesOption,
+    WatchOption,
 )
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.streams import print_stderr
@@ -47,14 +49,8 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         bool,
         typer.Option("--copy", help="Share the --app application's tasks with its workers, like `wsaios work --app`."),
     ] = False,
-    watch: Annotated[
-        str | None,
-        typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
-    ] = None,
-    rules: Annotated[
-        str | None,
-        typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
-    ] = None,
+    watch: WatchOption = None,
+    rules: RulesOption = None,
     host: Annotated[str, typer.Option("--host", help="Address to listen on; 0.0.0.0 for all.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="HTTP port; 0 picks a free one.")] = 8420,
     root_path: Annotated[

@@ -15,6 +15,8 @@ from wsaios.cli.common.options import (
     LogFormatOption,
     MetricsHostOption,
     MetricsPortOption,
+    RulesOption,
+    WatchOption,
 )
 from wsaios.cli.start_up import START_UP
 from wsaios.cli.terminal.streams import print_stderr
@@ -47,16 +49,10 @@ def work(
             "use default and regular functions use thread.",
         ),
     ] = None,
-    watch: Annotated[
-        str | None,
-        typer.Option("--watch", metavar="FOLDER", help="Publish the workflows in this folder whenever they change."),
-    ] = None,
+    watch: WatchOption = None,
     ledger: LedgerOption = None,
     config: ConfigOption = None,
-    rules: Annotated[
-        str | None,
-        typer.Option("--rules", metavar="FOLDER", help="Load the goal rules in this folder whenever they change."),
-    ] = None,
+    rules: RulesOption = None,
     *,
     app: Annotated[
         str | None,

@@ -5,6 +5,7 @@ from typing import Annotated
 import msgspec
 import typer
 
+from wsaios.cli.common.options import JsonOption
 from wsaios.cli.common.table_options import (
     DecimalOption,
     DelimiterOption,
@@ -125,7 +126,7 @@ class ReplayOptions(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = None
     seed: Annotated[int, typer.Option("--seed", help="Random seed. The same seed gives identical output.")] = 0
-    as_json: Annotated[bool, typer.Option("--json", help="Print JSON on one line.")] = False
+    as_json: JsonOption = False
 
 
 class SimulateOptions(ReplayOptions, frozen=True, kw_only=True):

@@ -1,6 +1,5 @@
 """``wsaios task``: inspect and control tasks."""
 
-import json
 import logging
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -10,9 +9,19 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from wsaios.cli.common.connect import open_client
-from wsaios.cli.common.options import JsonOption, LedgerOption, LimitOption, TaskArgument, TasksArgument
-from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, printable
+from wsaios.cli.common.options import (
+    DataOption,
+    JsonOption,
+    LedgerOption,
+    LimitOption,
+    ReasonOption,
+    TaskArgument,
+    TasksArgument,
+    event_data,
+)
+from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, print_state, printable
 from wsaios.cli.terminal.streams import print_stderr
+from wsaios.definitions.provider_batch_options import time_limit_s
 from wsaios.kernel.errors import Forbidden, InvalidInput
 
 if TYPE_CHECKING:
@@ -20,7 +29,6 @@ if TYPE_CHECKING:
 
     from wsaios.sdk.client.client import Client
 
-ReasonOption = Annotated[str, typer.Option("--reason", help="Reason to record in each task's history.")]
 
 task = typer.Typer(name="task", help="Inspect and control tasks.", no_args_is_help=True)
 
@@ -197,7 +205,7 @@ def why(task_id: TaskArgument, ledger: LedgerOption = None, *, as_json: JsonOpti
 def signal(
     task_id: TaskArgument,
     event: Annotated[str, typer.Argument(metavar="EVENT", help="The name of the event, or of the waiting step.")],
-    data: Annotated[str, typer.Option("--data", metavar="JSON", help="The event's data.")] = "null",
+    data: DataOption = "null",
     ledger: LedgerOption = None,
     *,
     idempotency_key: Annotated[
@@ -213,10 +221,7 @@ def signal(
     To approve a tool call with an edited argument, pass --data '{"approved": true, "arguments": {"amount": 40}}'.
     """
     with open_client(ledger, as_json=as_json) as client:
-        try:
-            value = json.loads(data)
-        except (ValueError, RecursionError) as error:
-            raise InvalidInput("--data", f"this is not JSON: {error}") from None
+        value = event_data(data)
         # The client warns of an event that the task does not wait for, and the printed line says the same.
         logging.disable(logging.NOTSET if as_json else logging.WARNING)
         try:
@@ -257,7 +262,7 @@ def resume(task_ids: TasksArgument, ledger: LedgerOption = None, *, as_json: Jso
         return
     with open_client(ledger, as_json=as_json) as client:
         client.resume(target)
-        print_result({"id": target, "state": "resumed"}, [f"{target} is resumed"], as_json=as_json)
+        print_state(target, "resumed", as_json=as_json)
 
 
 @task.command()
@@ -277,8 +282,6 @@ def replay(
 
 def _time(flag: str, text: str | None) -> datetime | None:
     """Parse an age, or a time in ISO format."""
-    from wsaios.definitions.provider_batch_options import time_limit_s
-
     if text is None:
         return None
     with suppress(InvalidInput):
@@ -305,5 +308,4 @@ def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str],
         for task_id in task_ids:
             client.status(task_id)
         for task_id in task_ids:
-            state = act(client, task_id)
-            print_result({"id": task_id, "state": state}, [f"{task_id} is {state}"], as_json=as_json)
+            print_state(task_id, act(client, task_id), as_json=as_json)

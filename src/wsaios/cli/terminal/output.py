@@ -46,6 +46,11 @@ def print_result(value: object, lines: Iterable[str], *, as_json: bool) -> None:
         print_lines(lines)
 
 
+def print_state(work_id: str, state: str | int, *, as_json: bool) -> None:
+    """Print the new state of a task, batch or run."""
+    print_result({"id": work_id, "state": state}, [f"{work_id} is {state}"], as_json=as_json)
+
+
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> Iterator[str]:
     """Yield the lines of a table. Each column is as wide as its widest cell; numeric columns are right-aligned."""
     cells = [[_first_line(_cell(value)) for value in row] for row in rows]
@@ -65,6 +70,11 @@ def fields(pairs: Iterable[tuple[str, object]]) -> Iterator[str]:
     width = max((len(name) for name, _ in shown), default=0)
     for name, text in shown:
         yield f"{name.ljust(width)}  {text}"
+
+
+def utc(at: datetime | None) -> str | None:
+    """Format a time for `fields`, which skips None."""
+    return None if at is None else f"{at:%Y-%m-%d %H:%M:%S} UTC"
 
 
 def plain(value: object) -> Any:

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from wsaios.bootstrap.trigger_parsers import TRIGGER_PARSERS
-from wsaios.cli.terminal.output import fields, plain, printable, table
+from wsaios.cli.terminal.output import fields, plain, printable, table, utc
 from wsaios.cli.trigger.options import TriggerOptions
 from wsaios.definitions.triggers import declare
 from wsaios.definitions.triggers.cron import zone_of
@@ -110,11 +110,11 @@ def trigger_fields(view: TriggerView) -> Iterator[str]:
             ("catch up", getattr(view.spec.when, "catch_up", None)),
             ("starts", _target_of(start)),
             ("options", _options_of(start) or None),
-            ("declared", _utc(view.declared_at)),
-            ("next", _utc(view.next_at)),
-            ("last for", _utc(view.latest_for)),
+            ("declared", utc(view.declared_at)),
+            ("next", utc(view.next_at)),
+            ("last for", utc(view.latest_for)),
             ("last started", view.last_started),
-            ("started for", None if view.last_for == view.latest_for else _utc(view.last_for)),
+            ("started for", None if view.last_for == view.latest_for else utc(view.last_for)),
             ("finished", None if view.last_started is None else not view.running),
             ("fired", view.fired),
             ("skipped", view.skipped),
@@ -204,7 +204,3 @@ def _time(text: str) -> datetime:
     if parsed.tzinfo is None:
         raise InvalidInput("--at", f"{text!r:.80} has no time zone; append one, such as Z or +01:00")
     return parsed
-
-
-def _utc(at: datetime | None) -> str | None:
-    return None if at is None else f"{at:%Y-%m-%d %H:%M:%S} UTC"

@@ -1,6 +1,7 @@
 """Runs the search of ``wsaios tune`` and prints its result."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from itertools import count
 from typing import cast
 
@@ -73,11 +74,9 @@ def tune(request: TuneOptions) -> None:
             tuned = objective.replay(half, *space.settings(candidate))
             return _Comparison(current, tuned, 1 - tuned.score / current.score)
 
-        try:
+        with closing(progress):
             progress.phase("run", request.trials * len(earlier.jobs))
             tried = explore(space, search, request.trials, replay)
-        finally:
-            progress.close()
         best = min(tried, key=lambda setting: tried[setting].score)
         first = compare(earlier, best)
         second = compare(later, best)

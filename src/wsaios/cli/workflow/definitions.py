@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
+import msgspec
 import typer
 
 from wsaios.cli.common.connect import open_client
@@ -13,7 +14,8 @@ from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import RUN_ID, ConfigOption, JsonOption, LedgerOption
 from wsaios.cli.exit_codes import BAD_USAGE
 from wsaios.cli.terminal.output import fields, print_json, print_lines, printable
-from wsaios.cli.terminal.streams import print_stderr
+from wsaios.cli.terminal.streams import print_stderr, write
+from wsaios.kernel.errors import InvalidDefinition
 
 if TYPE_CHECKING:
     from wsaios.definitions.workflow.plan import WorkflowPlan
@@ -47,7 +49,6 @@ def check(
     """
     from wsaios.cli.workflow.fields import warn_of_listed_fields
     from wsaios.config.file import read_config
-    from wsaios.kernel.errors import InvalidDefinition
     from wsaios.registry.registry import look_up
     from wsaios.sdk.plugin_handlers import declared_models
     from wsaios.sdk.workflows import read_plan
@@ -74,9 +75,6 @@ def check(
 @workflow.command()
 def schema() -> None:
     """Print the JSON Schema of workflow definitions, for use in editors."""
-    import msgspec
-
-    from wsaios.cli.terminal.streams import write
     from wsaios.definitions.workflow.schema import SCHEMA
 
     write((msgspec.json.format(msgspec.json.encode(SCHEMA), indent=2).decode(), "\n"))

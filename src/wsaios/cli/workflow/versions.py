@@ -1,13 +1,17 @@
 """``wsaios workflow``: publish definitions, compare versions, and route new runs to versions."""
 
+from difflib import unified_diff
 from typing import TYPE_CHECKING, Annotated, Any
 
+import msgspec
 import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import JsonOption, LedgerOption
 from wsaios.cli.terminal.output import plain, print_json, print_lines, print_result, printable, table
+from wsaios.kernel.errors import InvalidInput, UnknownWorkflow
+from wsaios.kernel.reports.views import moment
 
 if TYPE_CHECKING:
     from wsaios.kernel.workflows.run import Published
@@ -78,8 +82,6 @@ def versions(name: NameArgument, ledger: LedgerOption = None, *, as_json: JsonOp
 def diff(one: OneArgument, other: OtherArgument, ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
     """Compare two workflow definitions, such as etl@1 and etl@2. Both are normalized first."""
     with open_client(ledger, as_json=as_json) as client:
-        from difflib import unified_diff
-
         first, second = (_canonical_lines(client, name) for name in (one, other))
         lines = [printable(line) for line in unified_diff(first, second, one, other, lineterm="")]
         print_result({"same": not lines, "diff": lines}, lines or ["they are the same"], as_json=as_json)
@@ -114,7 +116,6 @@ def route(
 
 
 def _show(published: "Published", *, as_json: bool) -> None:
-    from wsaios.kernel.reports.views import moment
 
     rows = [
         {**plain(version), "at": moment(version.at_us), "share": published.route.get(version.number, 0)}
@@ -135,9 +136,6 @@ def _show(published: "Published", *, as_json: bool) -> None:
 
 def _canonical_lines(client: "Client", what: str) -> list[str]:
     """Return the definition in a file, NAME or NAME@NUMBER as lines of canonical JSON."""
-    import msgspec
-
-    from wsaios.kernel.errors import UnknownWorkflow
     from wsaios.sdk.workflows import read_plan
 
     if what.endswith((".yaml", ".yml", ".json")):
@@ -165,7 +163,6 @@ async def _watch(folder: str, ledger: str | None, *, as_json: bool) -> None:
 
 
 def _number(text: str) -> int:
-    from wsaios.kernel.errors import InvalidInput
 
     digits = text.removeprefix("v")
     if not digits.isascii() or not digits.isdecimal():
@@ -174,7 +171,6 @@ def _number(text: str) -> int:
 
 
 def _share(text: str) -> tuple[int, int]:
-    from wsaios.kernel.errors import InvalidInput
 
     version, mark, share = text.partition("=")
     if not mark or not share.isdecimal():

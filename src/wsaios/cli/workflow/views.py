@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from wsaios.batches.progress.eta import span
 from wsaios.cli.common.views import shortened
-from wsaios.cli.terminal.output import fields, plain, printable, table
+from wsaios.cli.terminal.output import fields, printable, table
 from wsaios.kernel.costs.usage import format_usage
 from wsaios.kernel.reports.views import RunView, StepView, amount
 from wsaios.registry.working_dir import ledger_flag
@@ -17,20 +17,6 @@ BAR: Final = 24
 _MARKS: Final = {"failed": "!", "cancelled": "x", "lost": "!", "expired": "!"}
 _SHORT: Final = 60
 _ENDED: Final = ("succeeded", "failed", "cancelled", "skipped")
-
-
-def run_json(view: RunView) -> dict[str, Any]:
-    """Return a run as a JSON object."""
-    document: dict[str, Any] = plain(view)
-    document["failure"] = plain(view.failure) if view.failure is not None else None
-    return document
-
-
-def step_json(step: StepView) -> dict[str, Any]:
-    """Return a step as a JSON object."""
-    document: dict[str, Any] = plain(step)
-    document["failure"] = plain(step.failure) if step.failure is not None else None
-    return document
 
 
 def run_lines(views: Iterable[RunView], *, show_input: bool = False) -> Iterator[str]:
@@ -71,9 +57,9 @@ def run_fields(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
     )
 
 
-def step_lines(view: RunView, steps: Sequence[StepView], limit: int, now: datetime | None = None) -> Iterator[str]:
+def step_lines(view: RunView, steps: Sequence[StepView], limit: int) -> Iterator[str]:
     """Format steps as a table, with a bar that shows when each one ran."""
-    until = view.ended_at or now or datetime.now(UTC)
+    until = view.ended_at or datetime.now(UTC)
     total_s = max((until - view.created_at).total_seconds(), 1e-6)
     rows = [
         (step.id, _bar(view, step, until, total_s), step.state, _step_duration(step, until), _note(step))

@@ -404,6 +404,11 @@ def amount(number: int, noun: str) -> str:
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
+def clipped(text: str, max_chars: int) -> str:
+    """Return at most so many characters of a text, ending with an ellipsis if it was cut."""
+    return text if len(text) <= max_chars else f"{text[: max_chars - 1]}…"
+
+
 def format_rate(unit: str, rate: Rate) -> str:
     """Describe a rate limit, beginning with the largest amount that can start at once."""
     if rate.burst is None:
