@@ -52,6 +52,7 @@ class Notifier:
         self._send = send
         self._gap_s = gap_s
         self._pending = False
+        self._next_s = 0.0
         self._closing = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
@@ -70,15 +71,16 @@ class Notifier:
     async def _run(self) -> None:
         try:
             while self._pending:
+                if (pause_s := self._next_s - time.monotonic()) > 0:
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(pause_s):
+                            await self._closing.wait()
                 self._pending = False
                 try:
                     await self._send()
                 except WsaiosError:
                     # A lost NOTIFY only causes a delay: listeners also poll periodically.
                     return
-                try:
-                    await asyncio.wait_for(self._closing.wait(), self._gap_s)
-                except TimeoutError:
-                    continue
+                self._next_s = time.monotonic() + self._gap_s
         finally:
             self._task = None
