@@ -12,7 +12,7 @@ from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.kernel.codec.vectors import MARK, MIN_BYTES, packed, unpacked
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.failpoints import FAMILIES
-from wsaios.kernel.ports.ledger import Commit, Payload, Query
+from wsaios.kernel.ports.ledger import Commit, Payload, Query, QueryResult, ReadyAfter
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.kernel.tasks.task import Codec
 
@@ -149,6 +149,16 @@ def record_changes(commit: Commit) -> tuple[list[RecordChange], list[RecordChang
     stored = [change for change in latest if change.value is not None]
     deleted = [change for change in latest if change.value is None]
     return stored, deleted
+
+
+def shard_ids_in(queries: Sequence[Query], answers: Sequence[QueryResult]) -> list[int]:
+    """Return the shards of the tasks and outcomes in `answers`, skipping answers to `ReadyAfter`."""
+    shard_ids: set[int] = set()
+    for query, answer in zip(queries, answers, strict=True):
+        if type(query) is not ReadyAfter:
+            shard_ids.update([task.shard for task in answer.tasks])
+            shard_ids.update([outcome.shard for outcome in answer.outcomes])
+    return sorted(shard_ids)
 
 
 def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:

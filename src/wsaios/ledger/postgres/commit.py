@@ -6,8 +6,8 @@ because opening or reopening the ledger changes the epoch in the owner row: the 
 
 import math
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Iterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
 from asyncpg.exceptions import QueryCanceledError
@@ -59,6 +59,18 @@ async def rollback(session: Session) -> None:
     except BaseException:
         # The rollback was interrupted too. Drop the connection, so that no later statement joins the open transaction.
         session.abandon()
+        raise
+
+
+@asynccontextmanager
+async def transaction(session: Session) -> AsyncIterator[None]:
+    """Run a block in one write transaction, and roll back if it raises."""
+    await session.change("commit_begin", {})
+    try:
+        yield
+        await session.change("commit_end", {})
+    except BaseException:
+        await rollback(session)
         raise
 
 

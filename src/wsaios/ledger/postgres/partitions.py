@@ -16,7 +16,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from wsaios.kernel.ids import EPOCH_MS
-from wsaios.ledger.postgres.commit import check_epoch, rollback
+from wsaios.kernel.ports.filters import ID_MAX
+from wsaios.ledger.postgres.commit import check_epoch, transaction
 from wsaios.ledger.postgres.driver.session import Session
 
 DAY_US: Final = 86_400_000_000
@@ -38,7 +39,6 @@ _MAX_FOLDED_ROWS: Final = 1000
 _STEP: Final = 100_000
 _BACK_DAYS: Final = 30
 _LAST_DAY: Final = ((1 << 41) - 1) // (DAY_US // 1000)
-_ID_MAX: Final = (1 << 63) - 1
 
 
 def day_of(at_us: int) -> int:
@@ -123,7 +123,7 @@ class Partitions:
         expired = [day for day in await make_ahead(self._session, clock_us) if start_us(day + 1) <= before_us]
         if expired and await self._session.value("days_published"):
             await self._drop_empty_days(epoch, expired, before_us)
-            return 0, _ID_MAX
+            return 0, ID_MAX
         kept = await self._session.value("days_kept", first_day=expired[0], most=_MAX_FOLDED_ROWS) if expired else []
         for day in expired:
             if day not in kept:
@@ -131,10 +131,10 @@ class Partitions:
             if self.unfinished:
                 return removed, first_id(day)
         if not incremental or clock_us - before_us < SHORT_RETENTION_US:
-            return removed, _ID_MAX
+            return removed, ID_MAX
         if await self._session.value("id_high_of") >= first_id(day_of(clock_us) + 2):
             # After a start with a clock that was ahead, ids no longer tell the day, so no partition would expire.
-            return removed, _ID_MAX
+            return removed, ID_MAX
         return removed, first_id(max(0, day_of(before_us - GRACE_US)))
 
     def discard_count(self) -> None:
@@ -188,12 +188,7 @@ class Partitions:
         return bool(sum(tasks for _, tasks, _ in rows) == _STEP)
 
     async def _run_in_transaction(self, epoch: int, name: str, **given: object) -> bool | None:
-        await self._session.change("commit_begin", {})
-        try:
+        async with transaction(self._session):
             await check_epoch(self._session, self._ledger, {"epoch": epoch, "id_high": 0, "now_us": 0}, self._lease_us)
             done: bool | None = await self._session.value(name, **given)
-            await self._session.change("commit_end", {})
-        except BaseException:
-            await rollback(self._session)
-            raise
         return done

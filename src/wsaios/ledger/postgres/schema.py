@@ -10,7 +10,7 @@ import asyncpg
 
 from wsaios.kernel.errors import LedgerBroken, LedgerTooNew, LedgerUnavailable
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
-from wsaios.ledger.postgres.commit import rollback
+from wsaios.ledger.postgres.commit import transaction
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.statements import FIRST_RELEASED, migrations, oldest_usable, warn_of_migration
 from wsaios.ledger.transfer import unfinished
@@ -106,8 +106,7 @@ async def upgrade(session: Session, ledger: str, schema: str, failpoint: Failpoi
 
 async def _advance(session: Session, schema: str, versions: range, failpoint: Failpoint) -> None:
     """Apply the migrations in one transaction, because neither version could use a partly migrated ledger."""
-    await session.change("commit_begin", {})
-    try:
+    async with transaction(session):
         await session.change("schema_patience", {})
         await session.change("migration_announce", {})
         if 1 in versions and not await session.value("schema_there", schema=schema):
@@ -116,10 +115,6 @@ async def _advance(session: Session, schema: str, versions: range, failpoint: Fa
             await session.script(migrations("postgres")[version - 1])
             await session.change("schema_advanced", {"version": version})
         failpoint("open.migrating")
-        await session.change("commit_end", {})
-    except BaseException:
-        await rollback(session)
-        raise
 
 
 async def warn_of_skipped_migrations(session: Session, ledger: str, schema: str) -> None:

@@ -1,8 +1,8 @@
 """A SQLite ledger as the source or target of a ledger copy."""
 
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.ledger.leadership import LeaderLock, current_holder
 from wsaios.ledger.location import Location
 from wsaios.ledger.sqlite import SqliteLedger
-from wsaios.ledger.sqlite.connection import connect, translated
+from wsaios.ledger.sqlite.connection import connect, translated, write_transaction
 from wsaios.ledger.sqlite.schema import require, upgrade, version_of
 from wsaios.ledger.statements import statements
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
@@ -65,12 +65,9 @@ class SqliteCopyEndpoint:
         """Become the leader under the given session token, and raise the id and clock high-water marks."""
         holder = current_holder("client", self._who, time.time_ns() // 1000)
         given = {**asdict(holder), "slot": 0, "session": token, "now_us": holder.since_us}
-
-        def take(connection: apsw.Connection) -> None:
+        with self._transaction() as connection:
             self._epoch = connection.execute(self._sql["owner_take"], given).get[0]
             self._advance(high_water)
-
-        self._write(take)
 
     def renew(self) -> None:
         """Do nothing: a file lock does not expire."""
@@ -110,17 +107,13 @@ class SqliteCopyEndpoint:
 
     def begin(self, mark: CopyProgress) -> None:
         """Mark the ledger as an unfinished copy, which prevents schedulers from starting on it."""
-
-        def make(connection: apsw.Connection) -> None:
+        with self._transaction() as connection:
             connection.execute(self._sql["copy_mark_make"])
             connection.execute(self._sql["copy_mark_begin"], _mark_parameters(mark))
 
-        self._write(make)
-
     def add(self, table: Table, rows: Sequence[Row], mark: CopyProgress) -> None:
         """Write rows and the updated progress marker in one transaction."""
-
-        def put(connection: apsw.Connection) -> None:
+        with self._transaction() as connection:
             self._advance(LOWEST)
             connection.executemany(self._sql[f"copy_add_{table.name}"], rows)
             if table.name == "fact":
@@ -128,21 +121,16 @@ class SqliteCopyEndpoint:
             self._failpoint("copy.written")
             connection.execute(self._sql["copy_mark_advance"], _mark_parameters(mark))
 
-        self._write(put)
-
     def check(self) -> list[str]:
         """Run the ledger's consistency checks and return the problems found."""
         return SqliteLedger(self._path).check(half=True)
 
     def finish(self, high_water: HighWaterMarks) -> None:
         """Remove the progress marker, and continue from the source's epoch."""
-
-        def unmark(connection: apsw.Connection) -> None:
+        with self._transaction() as connection:
             given = {"epoch": self._epoch, "next": high_water.epoch, "clean": high_water.clean}
             connection.execute(self._sql["copy_owner_finish"], given)
             connection.execute(self._sql["copy_mark_drop"])
-
-        self._write(unmark)
         self._epoch = max(self._epoch, high_water.epoch)
 
     def close(self) -> None:
@@ -166,18 +154,10 @@ class SqliteCopyEndpoint:
         if self._connection.changes() != 1:
             raise Fenced(self.name, self._epoch)
 
-    def _write(self, work: Callable[[apsw.Connection], None]) -> None:
-        """Run `work` in one transaction, and roll back if it raises."""
-        connection = self._connection
-        with translated(self.name):
-            connection.execute(self._sql["commit_begin"])
-            try:
-                work(connection)
-                connection.execute(self._sql["commit_end"])
-            except BaseException:
-                if connection.in_transaction:
-                    connection.execute(self._sql["commit_undo"])
-                raise
+    @contextmanager
+    def _transaction(self) -> Iterator[apsw.Connection]:
+        with translated(self.name), write_transaction(self._connection):
+            yield self._connection
 
     def _disconnect(self) -> None:
         connection = self._opened

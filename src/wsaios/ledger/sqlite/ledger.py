@@ -147,26 +147,20 @@ class SqliteLedger:
 
     def prune(self, before_us: int, rows: int, held: Collection[int] | None = None) -> int:
         """Run one pruning step and return the number of rows deleted. `Ledger.prune` describes the arguments."""
-        with self._mutex:
-            session = self._require_session()
-            with translated(self.name):
-                removed = session.pruner.prune(self._epoch, before_us, rows, held)
+        with self._mutex, translated(self.name):
+            removed = self._require_session().pruner.prune(self._epoch, before_us, rows, held)
             self._has_deleted |= removed > 0
             return removed
 
     def delete_batch(self, batch_id: int) -> bool:
         """Delete the record of a finished batch. See `Ledger.delete_batch`."""
-        with self._mutex:
-            session = self._require_session()
-            with translated(self.name):
-                return session.pruner.delete_batch(self._epoch, batch_id)
+        with self._mutex, translated(self.name):
+            return self._require_session().pruner.delete_batch(self._epoch, batch_id)
 
     def delete_tasks(self, ids: Collection[int]) -> int:
         """Delete finished tasks. See `Ledger.delete_tasks`."""
-        with self._mutex:
-            session = self._require_session()
-            with translated(self.name):
-                removed = session.pruner.delete_tasks(self._epoch, ids)
+        with self._mutex, translated(self.name):
+            removed = self._require_session().pruner.delete_tasks(self._epoch, ids)
             self._has_deleted |= removed > 0
             return removed
 
