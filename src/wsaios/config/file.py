@@ -98,10 +98,10 @@ def read_config(path: str | Path | None, folder: Path) -> Config:
     file = folder / source
     try:
         text = read_document(file, source)
-    except OSError as error:
-        if path is None and isinstance(error, FileNotFoundError):
+    except InputError as error:
+        if path is None and isinstance(error.__cause__, FileNotFoundError):
             return Config(folder)
-        raise InputError(source, "", f"cannot be read: {error.strerror or error}") from None
+        raise
     return parse_config(parse_toml(text, source), source, file.parent, file.name)
 
 

@@ -25,8 +25,7 @@ def answered_rows(plan: BatchPlan, ledger: str | None) -> set[int]:
         return set()
     try:
         url = ledger_from(plan.folder, ledger)
-        location = locate(url)
-        if not location.remote and (location.path is None or not location.path.exists()):
+        if locate(url).is_missing():
             return set()
         store = ledger_of(url, Settings())
         numbers = set[int]()

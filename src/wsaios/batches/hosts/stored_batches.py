@@ -26,7 +26,7 @@ def batches_in_ledger(url: str, *, dry_run: bool) -> FindBatches:
 
 async def _read(url: str, handler: str, *, may_migrate: bool) -> list[BatchView]:
     location = locate(url)
-    if not location.remote and (location.path is None or not location.path.exists()):
+    if location.is_missing():
         return []
     access = OfflineAccess(url, location.name, lambda: url)
     try:

@@ -28,10 +28,8 @@ def check(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
         from wsaios.sdk.admin.health import contradictions
 
         problems = contradictions(ledger)
-        if as_json:
-            print_json({"sound": not problems, "contradictions": problems})
-        else:
-            print_lines(problems or ["the ledger is consistent"])
+        lines = problems or ["the ledger is consistent"]
+        print_result({"sound": not problems, "contradictions": problems}, lines, as_json=as_json)
         raise typer.Exit(SOME_FAILED if problems else OK)
 
 
@@ -73,10 +71,8 @@ def restore(
 
         with _copy_progress(quiet=as_json) as advance:
             kept = restored(ledger, file, advance)
-        if as_json:
-            print_json({"file": file, "replaced": kept and str(kept)})
-        else:
-            print_lines([f"{file} is restored" + (f"; the replaced ledger is kept as {kept}" if kept else "")])
+        line = f"{file} is restored" + (f"; the replaced ledger is kept as {kept}" if kept else "")
+        print_result({"file": file, "replaced": kept and str(kept)}, [line], as_json=as_json)
 
 
 @ledger_app.command("repair-clock")

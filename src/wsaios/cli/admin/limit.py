@@ -152,7 +152,5 @@ def _print_limit(views: list[LimitView], on: str, *, as_json: bool) -> None:
     from wsaios.cli.common.views import limit_fields
 
     matches = [view for view in views if view.limit.on == on]
-    if as_json:
-        print_json(plain(matches[0]) if matches else None)
-    else:
-        print_lines(limit_fields(matches[0]) if matches else [f"no limit for {on}"])
+    lines = limit_fields(matches[0]) if matches else [f"no limit for {on}"]
+    print_result(plain(matches[0]) if matches else None, lines, as_json=as_json)

@@ -107,10 +107,8 @@ def delete(
     with reporting_errors(as_json=as_json):
         if not (count := _with_client(ledger, lambda ask: ask(DeleteChat(tenant, name)))):
             raise _unknown(name, tenant)
-    if as_json:
-        print_json({"chat": name, "deleted": count})
-    else:
-        print_lines([printable(f"{name}: deleted with {amount(count, 'turn')}")])
+    line = printable(f"{name}: deleted with {amount(count, 'turn')}")
+    print_result({"chat": name, "deleted": count}, [line], as_json=as_json)
 
 
 def _with_client(ledger: str | None, work: Callable[["Ask"], Awaitable[T]]) -> T:

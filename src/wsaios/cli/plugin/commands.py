@@ -7,7 +7,7 @@ import typer
 
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import ConfigOption, JsonOption
-from wsaios.cli.terminal.output import print_json, print_lines, table
+from wsaios.cli.terminal.output import print_json, print_lines, print_result, table
 
 if TYPE_CHECKING:
     from wsaios.registry.plugins.manifest import Plugin
@@ -53,10 +53,8 @@ def check(
         for plugin in plugins:
             if plugin.register:
                 import_function(plugin.register, Path.cwd(), f"plugin {plugin.name!r}")
-        if as_json:
-            print_json([{"name": plugin.name, "version": plugin.version} for plugin in plugins])
-        else:
-            print_lines([f"{plugin.name} {plugin.version}: ok" for plugin in plugins] or ["no plugins are enabled"])
+        lines = [f"{plugin.name} {plugin.version}: ok" for plugin in plugins] or ["no plugins are enabled"]
+        print_result([{"name": plugin.name, "version": plugin.version} for plugin in plugins], lines, as_json=as_json)
 
 
 def _enabled(config: str | None) -> "list[Plugin]":

@@ -111,7 +111,7 @@ class ReplayOptions(msgspec.Struct, frozen=True, kw_only=True):
             "--model-ms", metavar="A,B,C", help="Service time of a request: A + B × context + C × generated, in ms."
         ),
     ] = "10,0.15,30"
-    input_format: FormatOption = None
+    format: FormatOption = None
     encoding: EncodingOption = None
     delimiter: DelimiterOption = None
     decimal: DecimalOption = None

@@ -107,16 +107,7 @@ def _trace(request: ReplayOptions, reading: TraceOptions) -> Trace:
         from wsaios.simulation.trace_files import read_trace
         from wsaios.tables.options import TableOptions
 
-        options = TableOptions(
-            format=request.input_format,
-            encoding=request.encoding,
-            delimiter=request.delimiter,
-            decimal=request.decimal,
-            header_line=request.header_line,
-            sheet=request.sheet,
-            quoting=request.quoting,
-            skip=request.skip,
-        )
+        options = msgspec.convert(request, TableOptions, from_attributes=True)
         options.refuse_blank()
         return read_trace(request.trace, reading, options, request.dates, print_stderr)
     if request.from_ledger is not None and request.trace is None:

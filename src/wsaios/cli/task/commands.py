@@ -228,10 +228,8 @@ def signal(
             receipt = client.signal_task(task_id, event, value, idempotency_key=idempotency_key)
         finally:
             logging.disable(logging.NOTSET)
-        if as_json:
-            print_json({"id": task_id, "event": event, **plain(receipt)})
-        else:
-            print_lines([receipt.describe(task_id, event)])
+        line = receipt.describe(task_id, event)
+        print_result({"id": task_id, "event": event, **plain(receipt)}, [line], as_json=as_json)
 
 
 @task.command()

@@ -13,7 +13,7 @@ from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import RUN_ID, ConfigOption, JsonOption, LedgerOption
 from wsaios.cli.exit_codes import BAD_USAGE
-from wsaios.cli.terminal.output import fields, print_json, print_lines, printable
+from wsaios.cli.terminal.output import fields, print_json, print_lines, print_result, printable
 from wsaios.cli.terminal.streams import print_stderr, write
 from wsaios.kernel.errors import InvalidDefinition
 
@@ -66,10 +66,8 @@ def check(
             raise typer.Exit(BAD_USAGE) from error
         warn_of_listed_fields(plan.definition)
         _warn_of_unreachable_steps(plan)
-        if as_json:
-            print_json({"valid": True, **_summary(plan)})
-        else:
-            print_lines(fields((name.replace("_", " "), value) for name, value in _summary(plan).items()))
+        lines = fields((name.replace("_", " "), value) for name, value in _summary(plan).items())
+        print_result({"valid": True, **_summary(plan)}, lines, as_json=as_json)
 
 
 @workflow.command()

@@ -47,10 +47,8 @@ def publish(
         warn_of_listed_fields(plan.definition)
         with open_client(ledger, as_json=as_json) as client:
             number = client.publish(plan, note=note, who=user())
-        if as_json:
-            print_json({"name": plan.name, "number": number, "version": plan.version})
-        else:
-            print_lines([f"{plan.name} v{number} is {plan.version[:12]}, and all new runs use it"])
+        line = f"{plan.name} v{number} is {plan.version[:12]}, and all new runs use it"
+        print_result({"name": plan.name, "number": number, "version": plan.version}, [line], as_json=as_json)
 
 
 @published.command()

@@ -10,13 +10,15 @@ def read_bounded(path: Path, source: str, max_bytes: int) -> bytes:
     """Read a file without holding more than `max_bytes` of it. `source` names it in errors.
 
     Raises:
-        InputError: the file is larger.
-        OSError: the file cannot be read.
+        InputError: the file is larger, or cannot be read.
     """
-    with path.open("rb") as file:
-        data = bytearray()
-        while len(data) <= max_bytes and (chunk := file.read(1 << 20)):
-            data += chunk
+    data = bytearray()
+    try:
+        with path.open("rb") as file:
+            while len(data) <= max_bytes and (chunk := file.read(1 << 20)):
+                data += chunk
+    except (OSError, ValueError) as error:  # a name with NUL gives a ValueError
+        raise InputError(source, "", f"cannot be read: {getattr(error, 'strerror', None) or error}") from error
     if len(data) > max_bytes:
         raise InputError(source, "", f"the file is larger than {max_bytes >> 20} MiB, which is the limit")
     return bytes(data)
@@ -26,8 +28,7 @@ def read_document(path: Path, source: str, max_bytes: int = 16 << 20) -> str:
     """Read a file in UTF-8 or UTF-16, with its line endings as ``LF``.
 
     Raises:
-        InputError: the file is too large or has another encoding.
-        OSError: the file cannot be read.
+        InputError: the file cannot be read, is too large or has another encoding.
     """
     data = read_bounded(path, source, max_bytes)
     try:

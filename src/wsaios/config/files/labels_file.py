@@ -66,10 +66,7 @@ def read_labels_file(name: str, folder: Path) -> LabelsFile:
 
 
 def _text_of(name: str, folder: Path, findings: Findings) -> str:
-    try:
-        data = read_bounded(folder / name, name, _MAX_BYTES)
-    except OSError as error:
-        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    data = read_bounded(folder / name, name, _MAX_BYTES)
     try:
         return decoded(data, name, None, findings)
     except InputError as error:  # its remedy is the option `encoding`, which describes only the input

@@ -18,10 +18,7 @@ def read_schema(name: str, folder: Path) -> dict[str, Any]:
         InputError: it cannot be read or is not a JSON Schema.
         MissingExtra: jsonschema-rs is not installed.
     """
-    try:
-        text = read_document(folder / name, name)
-    except OSError as error:
-        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    text = read_document(folder / name, name)
     if (fault := fault_of(text)) is not None:
         line = "" if fault.position is None else f"line {len(text[: fault.position + 1].splitlines()) or 1}"
         raise InputError(name, line, f"is not valid JSON: {fault.reason}")

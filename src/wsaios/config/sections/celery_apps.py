@@ -1,18 +1,16 @@
 """The ``[celery.NAME]`` tables: existing Celery applications, whose tasks run on their own workers."""
 
 from collections.abc import Mapping
-from typing import Annotated, Final
+from typing import Annotated
 
 import msgspec
 
 from wsaios.config.addresses.brokers import REDIS, check_address
 from wsaios.config.convert import check_table, convert, key_path
 from wsaios.config.sections.attempt_options import check_attempt_options
-from wsaios.config.sections.lanes import LaneConfig, LocalLane, routes_of
+from wsaios.config.sections.lanes import BUILT_IN_LANES, LaneConfig, LocalLane, routes_of
 from wsaios.definitions.calls import check_name
 from wsaios.kernel.errors import InvalidInput
-
-_BUILT_IN_LANES: Final = ("default", "thread", "process", "callback")
 
 
 class CeleryApp(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +57,7 @@ def with_app_lanes(lanes: Mapping[str, LaneConfig], apps: Mapping[str, CeleryApp
     routed = routes_of(lanes)
     for name, app in apps.items():
         place = key_path("celery", name)
-        if name in all_lanes or name in _BUILT_IN_LANES:
+        if name in all_lanes or name in BUILT_IN_LANES:
             raise InvalidInput(place, "a lane already has this name; choose another")
         for task in app.tasks:
             if routed.setdefault(check_name(f"{place}.tasks", task), name) != name:

@@ -75,10 +75,7 @@ def read_manifest(file: Path, source: str) -> Plugin:
     Raises:
         InputError: it is unreadable or invalid, a script is missing, or a dependency is not met.
     """
-    try:
-        text = read_document(file, source)
-    except OSError as error:
-        raise InputError(source, "", f"cannot be read: {error.strerror or error}") from None
+    text = read_document(file, source)
     findings = Findings()
     document = read_yaml(text, findings)
     if findings:

@@ -104,7 +104,7 @@ class RuleFolder:
 def _parsed(path: Path) -> list[object] | str:
     try:
         text = read_document(path, path.name, _MAX_BYTES)
-    except (InputError, OSError) as error:
+    except InputError as error:
         return str(error)
     findings = Findings()
     document = read_yaml(text, findings)

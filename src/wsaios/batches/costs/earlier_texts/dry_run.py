@@ -32,7 +32,7 @@ async def choose_texts_alone(plan: BatchPlan, ledger: str | None) -> None:
         return
     url = ledger_from(plan.folder, ledger)
     location = locate(url)
-    if not location.remote and (location.path is None or not location.path.exists()):
+    if location.is_missing():
         return
     access = OfflineAccess(url, location.name, lambda: url)
     try:

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from wsaios.config.convert import key_path
 from wsaios.config.sections.lanes import RemoteLane
 from wsaios.config.sections.models import ModelConfig
+from wsaios.definitions.batch_definitions import no_effect
 from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.inference.serving.handler import ServedModel
 from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownHandler
-from wsaios.kernel.message import option
 
 
 def _any_columns(*_: object, **__: object) -> None:
@@ -44,17 +44,9 @@ def refuse_untyped(handler: str, kind: str) -> None:
 def refuse_model_settings(declared: ModelConfig | None, *, base_url: str | None, cache: bool) -> None:
     """Refuse the options that would change a model that runs on workers, which take its settings from their files."""
     if base_url is not None and declared is None:
-        raise InvalidInput(
-            option("base_url"),
-            "isn't passed on to workers; set the model's base_url in their settings",
-            code="no_effect",
-        )
+        raise no_effect("base_url", "isn't passed on to workers; set the model's base_url in their settings")
     if cache and not (declared is not None and declared.cache):
-        raise InvalidInput(
-            option("cache"),
-            "isn't passed on to workers; set the model's cache = true in their settings",
-            code="no_effect",
-        )
+        raise no_effect("cache", "isn't passed on to workers; set the model's cache = true in their settings")
 
 
 def refuse_other_model(model: ServedModel, declared: ModelConfig, offered: Mapping[str, str]) -> None:

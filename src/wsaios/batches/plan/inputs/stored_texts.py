@@ -55,8 +55,7 @@ class TextFinder:
         """Return a finder that only reads the ledger, and creates none."""
 
         async def ask(request: StoredTextsOf) -> list[StoredText | None]:
-            location = locate(url)
-            if not location.remote and (location.path is None or not location.path.exists()):
+            if locate(url).is_missing():
                 return []
             ledger = ledger_of(url, Settings())
             try:

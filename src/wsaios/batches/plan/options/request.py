@@ -403,10 +403,9 @@ def check_combination(request: BatchRequest) -> None:
         reason = "reuses the answers of the other rows, so it cannot be combined with " + option("reuse", value=False)
         raise InvalidInput(option("reread"), reason, code="conflict")
     if request.no_wait and not request.provider_batch:
-        reason = "applies only with " + option("provider_batch", value=True)
-        raise InvalidInput(option("no_wait"), reason, code="no_effect")
+        raise no_effect("no_wait", "applies only with " + option("provider_batch", value=True))
     if request.cheap_price is not None and request.cheap_model is None:
-        raise InvalidInput(option("cheap_price"), "applies only with " + option("cheap_model"), code="no_effect")
+        raise no_effect("cheap_price", "applies only with " + option("cheap_model"))
     if request.expect_file == STANDARD_INPUT:
         raise InvalidInput(option("expect_file"), "cannot be standard input; pass a file")
     if request.delete_earlier and STANDARD_INPUT in names_of(request.source):
@@ -443,10 +442,7 @@ def _read_prompt(file: object, folder: Path, options: Mapping[str, Any]) -> str:
     if options.get("prompt") is not None:
         raise InvalidInput(field, "give either " + option("prompt") + " or " + field, code="conflict")
     name = text(field, file)
-    try:
-        content = read_document(folder / name, name)
-    except OSError as error:
-        raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+    content = read_document(folder / name, name)
     # Editors end a file with a line break that is not meant as part of the prompt.
     attaches = bool(options.get("attach") or options.get("attach_scans"))
     return Template.parse(content.removesuffix("\n"), field, allow_constant=attaches).text
