@@ -366,6 +366,22 @@ async def test_effects_and_a_stop_wait_for_a_commit_from_the_loop(url, database)
     await eventually(lambda: not database.pids("commits"), timeout_s=10)
 
 
+async def test_a_failed_scheduler_releases_the_ledger_only_after_its_last_commit(url, database):
+    async with warm_scheduler(url, database, Counter(), lease_s=600) as scheduler:
+        with database.transaction():
+            database.execute("LOCK TABLE payload")
+            submission = asyncio.create_task(scheduler.submit("count", {"name": "late", "steps": 1}))
+            await eventually(database.blocked)
+            next(task for task in asyncio.all_tasks() if task.get_name() == "wsaios-driver").cancel()
+            stop = asyncio.create_task(scheduler.stop())
+            await asyncio.wait([stop], timeout=0.3)
+            assert database.column("SELECT count(*) FROM pg_locks WHERE NOT granted") == [1]
+        await stop
+        with pytest.raises(Unacknowledged):
+            await asyncio.wait_for(submission, 10)
+    assert database.column("SELECT lease_until_us FROM owner") == [None]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("stays_locked", [False, True], ids=["answered", "waiting"])
 async def test_a_loop_that_blocks_during_its_commit_keeps_the_ledger(url, database, stays_locked):
