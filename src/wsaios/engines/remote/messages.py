@@ -189,11 +189,11 @@ class Codec(Generic[M]):
     def __init__(self, lane: str, secret: bytes, incoming: type[M], warn: Warn) -> None:
         self._lane = lane
         # A signature is valid for one version, lane and direction. Without a secret it is only a checksum.
-        self._keys = {
-            kind: hmac.digest(secret, f"{_VERSION} {kind.__name__} {lane}".encode(), "sha256")
+        self._signers = {
+            kind: hmac.new(hmac.digest(secret, f"{_VERSION} {kind.__name__} {lane}".encode(), "sha256"), None, "sha256")
             for kind in (Command, Notice)
         }
-        self._incoming_key = self._keys[incoming]
+        self._incoming = incoming
         self._decoder: msgspec.msgpack.Decoder[M] = msgspec.msgpack.Decoder(incoming)
         self._warn = warn
         self.dropped = 0
@@ -201,12 +201,12 @@ class Codec(Generic[M]):
     def encode(self, message: Command | Notice) -> bytes:
         """Return the signature followed by the message."""
         data = _encode(message)
-        return hmac.digest(self._keys[type(message)], data, "sha256") + data
+        return self._signature(type(message), data) + data
 
     def decode(self, message: bytes) -> M | None:
         """Return the message, or None if it is dropped."""
         data = memoryview(message)[_SIGNATURE_BYTES:]
-        if not hmac.compare_digest(message[:_SIGNATURE_BYTES], hmac.digest(self._incoming_key, data, "sha256")):
+        if not hmac.compare_digest(message[:_SIGNATURE_BYTES], self._signature(self._incoming, data)):
             self.drop("its signature is wrong; the scheduler and all workers need the same secret")
             return None
         try:
@@ -214,6 +214,12 @@ class Codec(Generic[M]):
         except (ValueError, RecursionError) as error:
             self.drop(str(error))
             return None
+
+    def _signature(self, kind: type[Command | Notice], data: bytes | memoryview) -> bytes:
+        # Unlike `hmac.digest`, this does not set up the key again, and keeps the GIL for a short message.
+        signer = self._signers[kind].copy()
+        signer.update(data)
+        return signer.digest()
 
     def drop(self, reason: str) -> None:
         """Count a dropped message. The 1st, 2nd, 4th, 8th and so on are logged."""

@@ -15,7 +15,8 @@ from wsaios.kernel.tasks.task import Failure
 MAX_DEPTH: Final = 100
 USE_REFERENCE: Final = "store it elsewhere and pass a reference to it"
 
-_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+_SCALARS: Final = frozenset({str, int, float, bool, type(None), msgspec.Raw})
+"""The types that have no parts to check. `Raw` is JSON already."""
 
 _encode: Final = msgspec.json.Encoder(enc_hook=to_builtin).encode
 Test = Callable[[object], str | None]

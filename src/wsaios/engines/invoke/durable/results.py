@@ -2,7 +2,6 @@
 
 import sys
 from collections.abc import Callable
-from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any
 
@@ -112,9 +111,10 @@ def _conversion(kind: Any) -> tuple[Convert | None, bool]:
     """Return the conversion to a type, and whether decoded JSON has that type already."""
     if kind is Any:
         return None, True
-    with suppress(TypeError):  # the type is not hashable
+    try:
         return _cached_conversion(kind)
-    return _cached_conversion.__wrapped__(kind)
+    except TypeError:  # the type is not hashable
+        return _cached_conversion.__wrapped__(kind)
 
 
 @lru_cache(maxsize=256)
