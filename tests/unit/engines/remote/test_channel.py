@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from wsaios.engines.invoke.durable.order import let_others_react
+from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.leader import Answer, decoded_request
-from wsaios.engines.local import Handlers
 from wsaios.engines.local.tracker import Tracker
 from wsaios.engines.remote.channel import Channel
 from wsaios.engines.remote.request_messages import Answers
