@@ -5,13 +5,12 @@ import inspect
 import sys
 from contextlib import suppress
 from functools import cached_property
-from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Any
 
 from wsaios.config.sections.models import Api, ModelConfig
 from wsaios.engines.invoke.code.code_digest import code_digest, source_digests
-from wsaios.engines.invoke.code.handler_import import import_function
+from wsaios.engines.invoke.code.handler_import import import_function, module_file
 from wsaios.inference.backend import Backend, Instance, Revision
 from wsaios.inference.custom import CustomModel
 from wsaios.inference.worker.model import WorkerModel
@@ -81,7 +80,7 @@ class CustomBackend(Backend):
     def _code_digest(self, folder: Path) -> str | None:
         """Return a digest of the file that defines the class or, in a notebook, of its code. None if it is not here."""
         module = self._module
-        file = getattr(sys.modules[module], "__file__", None) if module in sys.modules else _file_of(module, folder)
+        file = module_file(module, folder)
         if file is not None:
             with suppress(OSError):
                 return hashlib.sha256(Path(file).read_bytes()).hexdigest()
@@ -93,13 +92,3 @@ class _OnWorkers:
         raise RuntimeError("this model exists only on the workers")
 
     embed = generate
-
-
-def _file_of(module: str, folder: Path) -> str | None:
-    path = [str(folder), *sys.path]
-    spec = None
-    for part in module.split("."):
-        if (spec := PathFinder.find_spec(part, path)) is None:
-            return None
-        path = list(spec.submodule_search_locations or ())
-    return None if spec is None else spec.origin

@@ -13,8 +13,8 @@ from wsaios.config.sections.lanes import RemoteLane
 from wsaios.config.sections.ray_lane import LOCAL
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.ray.pipe import PROGRAM, FromDriver, Gone, Lost, Pipe, Problem, Ready, Relay, Resize, Setup, Stalled
-from wsaios.engines.remote.messages import Codec, Command, Heartbeat, Load, Notice, Registration
-from wsaios.engines.remote.stalls import stall_notice
+from wsaios.engines.remote.messages import Codec, Command
+from wsaios.engines.remote.stalls import exit_notice, stall_notice
 from wsaios.engines.remote.transport import Deliver
 
 _CONNECT_S: Final = 60.0
@@ -124,8 +124,7 @@ class RayTransport:
                 deliver(body)
         elif isinstance(message, Gone):
             # Ray's word is final, so say what the worker would have said instead of waiting for missed heartbeats.
-            stopped = Heartbeat(Registration(1, {}), Load(), "stopped", 0, 0, 0, hears=False)
-            deliver(self._codec.encode(Notice(message.worker, "", (0, 0), 0, 0, stopped)))
+            deliver(self._codec.encode(exit_notice(message.worker)))
         elif isinstance(message, Stalled):
             deliver(self._codec.encode(stall_notice(message.worker, message.stalled_s)))
         elif isinstance(message, Ready):

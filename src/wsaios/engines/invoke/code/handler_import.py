@@ -5,6 +5,7 @@ import inspect
 import sys
 import traceback
 from collections.abc import Callable, Iterator
+from importlib.machinery import PathFinder
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -54,6 +55,20 @@ def is_import_path(text: str) -> bool:
     """Return whether `text` has the form ``module:attribute``. Both parts may have dots."""
     name, _, attribute = text.partition(":")
     return all(part.isidentifier() for part in (*name.split("."), *attribute.split(".")))
+
+
+def module_file(module: str, folder: Path) -> str | None:
+    """Return the file of a module that is looked for in `folder` first, without importing anything."""
+    if module in sys.modules:
+        return getattr(sys.modules[module], "__file__", None)
+    folders = [str(folder), *sys.path]
+    file = None
+    for part in module.split("."):
+        if (spec := PathFinder.find_spec(part, folders)) is None:
+            return None
+        folders = list(spec.submodule_search_locations or ())
+        file = spec.origin
+    return file
 
 
 def _module(name: str, text: str, folder: Path) -> ModuleType:
