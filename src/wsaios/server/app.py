@@ -9,6 +9,7 @@ from typing import Any
 from wsaios.batches.costs.estimate import DescribedModel, estimate
 from wsaios.batches.costs.stored_trials import summarize, wrong_rows
 from wsaios.batches.results.export import BatchExport
+from wsaios.bootstrap.interpreter import TUNING
 from wsaios.bootstrap.log import redirected
 from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.inference.serving.cost_estimates import Preview
@@ -115,6 +116,7 @@ class Server:
         self.gateway.waits.closed = False
         await self.scheduler.start()
         try:
+            TUNING.expect_requests(self._view.registry.models.concurrent_requests)
             key = await self.gateway.access.ensure_key()
             if key is not None and not redirected("warning", line := f"new admin key, shown only this once: {key}"):
                 sys.stderr.write(f"{line}\n")
