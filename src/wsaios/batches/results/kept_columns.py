@@ -1,6 +1,7 @@
 """The columns that results get beside their own: the input's, with `keep_columns`, and those of a schema."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -47,7 +48,7 @@ class KeptColumns:
         self._is_typed = table.has_types and Path(out).suffix.lower()[1:] in TYPED_KINDS
         columns = dict.fromkeys(table.always_kept)
         if keep_all:
-            for row in self.rows():
+            for row in islice(self.rows(), 1 if table.has_fixed_columns else None):
                 columns.update(dict.fromkeys(row.values))
         if ROW_COLUMN in table.findings.added_columns:
             columns.pop(ROW_COLUMN, None)
@@ -91,8 +92,11 @@ class KeptColumns:
         """
         names = self._names
         for row in self.rows():
-            kept = {names[name]: value for name, value in row.values.items() if name in names}
-            yield kept if self.originals is None else {self.originals.row_key: row.number, **kept}
+            yield {names[name]: value for name, value in row.values.items() if name in names}
+
+    def verify(self) -> None:
+        """Raise `InputError` if the input has changed since it was checked."""
+        self._table.verify(self._table.digest)
 
 
 def result_rows(table: InputTable, count: int, *, with_blank: bool) -> Iterator[Row]:

@@ -4,6 +4,8 @@ import asyncio
 import errno
 import sys
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import xlsxwriter.workbook
 
@@ -104,6 +106,33 @@ async def test_columns_are_not_kept_from_an_input_that_has_changed(bench):
     plan = bench.plan(id_column=None, keep_columns=True)
     with pytest.raises(InputError, match="changed"):
         await bench.run(plan, Listener(write=lambda: bench.texts("a", "b", "d")))
+    assert (bench.out.exists(), hidden_files(bench)) == (False, [])
+
+
+def write_parquet_input(bench, texts):
+    bench.source = bench.folder / "in.parquet"
+    pq.write_table(pa.table({"id": [f"n-{text}" for text in texts], "text": list(texts)}), bench.source)
+
+
+@pytest.mark.parametrize("options", [{}, {"sample": 3}, {"limit": 3, "keep_failed": True}, {"into": "answer"}], ids=str)
+async def test_parquet_results_of_a_parquet_file_have_the_same_rows_as_other_formats(bench, options):
+    write_parquet_input(bench, "abcdefgh")
+    files = []
+    for extension in (".parquet", ".xlsx"):
+        bench.out = bench.folder / f"r{extension}"
+        await bench.run(bench.plan("picky", id_column=None, keep_columns=True, **options))
+        files.append(
+            [read_back(path) for path in sorted(bench.folder.glob(f"r*{extension}"), key=lambda path: path.stem)]
+        )
+    assert files[0] == files[1]
+
+
+async def test_parquet_results_take_no_columns_from_a_parquet_file_that_has_changed(bench):
+    write_parquet_input(bench, "abc")
+    bench.out = bench.folder / "r.parquet"
+    plan = bench.plan(id_column=None, keep_columns=True)
+    with pytest.raises(InputError, match="changed"):
+        await bench.run(plan, Listener(write=lambda: write_parquet_input(bench, "abd")))
     assert (bench.out.exists(), hidden_files(bench)) == (False, [])
 
 
