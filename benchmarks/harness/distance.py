@@ -39,11 +39,12 @@ class DistantServer:
         return _ping_ms(self.url_of(self._url), percent) - _ping_ms(self._url, percent)
 
     def writer_round_trips(self, database: str) -> int:
-        """Return the round trips so far of the connection on which a database's leader commits."""
+        """Return the round trips so far of the connections on which a database's leader commits."""
         return sum(
             trips
             for start_up, trips in self._proxy.round_trips_by_first_message.copy().items()
-            if b"wsaios owner" in start_up and f"database\0{database}\0".encode() in start_up
+            if (b"wsaios owner" in start_up or b"wsaios commits" in start_up)
+            and f"database\0{database}\0".encode() in start_up
         )
 
 

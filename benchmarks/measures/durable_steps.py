@@ -38,7 +38,7 @@ def _rates(job: Job, *command: str, case: str = "functions") -> Values:
     functions = job.number("functions")
     with program(*command) as run_case:
         run_case(f"{case} {_WARM_UP}")
-        run_case(f"{case} 1 {steps // 10}")
+        run_case(f"{case} 1 {steps // 2}")
         before_s = descendants_cpu_s()
         one_s = run_case(f"{case} 1 {steps}")
         cpu_s = descendants_cpu_s() - before_s
