@@ -8,14 +8,14 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.ledger.postgres import one_statement
 from wsaios.ledger.postgres.commit import CommitWriter
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
-from wsaios.ledger.postgres.driver.session import Session
+from wsaios.ledger.postgres.driver.session import Purpose, Session
 from wsaios.ledger.prepared import PreparedCommit
 
 _MAX_BYTES: Final = 32 << 10
@@ -26,8 +26,14 @@ _WARM_UP_COMMITS: Final = 20
 """A scheduler that makes fewer small commits than this is spared the connection."""
 _TRUSTED_S: Final = 1.0
 """A session that was idle for longer is pinged before its next commit: a server or firewall may have dropped it."""
-_RECONNECT_S: Final = 10.0
-"""The least time between two attempts to connect."""
+_SPARE_CONNECTIONS: Final = 2
+"""The session is optional, so it is opened only if the server or pooler has room for this many others."""
+_CONNECT_TIMEOUT_S: Final = 5.0
+"""A full pooler doesn't refuse a connection, but lets it wait."""
+_RECONNECT_S: Final = 300.0
+"""The least time between two attempts to connect, each of which briefly takes the spare connections."""
+
+Connect = Callable[[Purpose], Awaitable[Session]]
 
 
 def is_small(batch: PreparedCommit) -> bool:
@@ -42,9 +48,7 @@ class LoopWriter:
 
     _writer: CommitWriter
 
-    def __init__(
-        self, connect: Callable[[], Awaitable[Session]], writer_of: Callable[[Session], CommitWriter], leader_pid: int
-    ) -> None:
+    def __init__(self, connect: Connect, writer_of: Callable[[Session], CommitWriter], leader_pid: int) -> None:
         """Set up the writer without connecting. `leader_pid` is the server process that holds the leader's lock."""
         self._connect = connect
         self._writer_of = writer_of
@@ -109,7 +113,7 @@ class LoopWriter:
         is_usable = False
         try:
             with suppress(LedgerUnavailable, *DRIVER_ERRORS):
-                self._session = session = await self._connect()
+                self._session = session = await self._connect_if_room()
                 self._writer = self._writer_of(session)
                 await self._writer.start()
                 await session.value("loop_session_mark")
@@ -119,3 +123,11 @@ class LoopWriter:
         finally:
             if not is_usable:
                 self._drop()
+
+    async def _connect_if_room(self) -> Session:
+        with ExitStack() as spares:
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                for _ in range(_SPARE_CONNECTIONS):
+                    spare = await self._connect("maintenance")
+                    spares.callback(spare.abandon)
+                return await self._connect("commits")

@@ -60,6 +60,7 @@ def _without_delays(monkeypatch):
     monkeypatch.setattr(loop_writer, "_WARM_UP_COMMITS", 1)
     monkeypatch.setattr(loop_writer, "_RECONNECT_S", 0)
     monkeypatch.setattr(loop_writer, "_TRUSTED_S", LIMIT_S)
+    monkeypatch.setattr(loop_writer, "_CONNECT_TIMEOUT_S", LIMIT_S)
 
 
 @pytest.fixture
@@ -110,6 +111,10 @@ async def leading(url):
         await asyncio.to_thread(ledger.close)
 
 
+async def echo(number: int) -> int:
+    return number
+
+
 def prepared(owner, key, value=b"value", now_us=NOW_US, **more):
     return owner.ledger.prepare(Commit(owner.epoch, now_us, records=[RecordChange("c", key, value)], **more))
 
@@ -120,10 +125,14 @@ async def write_on_loop(owner, key, **more):
     await writing
 
 
+def has_stopped_connecting():
+    return all(task.get_name() != "wsaios-commit-connect" for task in asyncio.all_tasks())
+
+
 async def is_declined(owner):
     """Return whether a small commit needs the thread, even after the second session has had its chance to connect."""
     assert prepared(owner, "declined").on_loop() is None
-    await eventually(lambda: all(not task.get_name().startswith("wsaios-commit") for task in asyncio.all_tasks()))
+    await eventually(has_stopped_connecting)
     return prepared(owner, "declined").on_loop() is None
 
 
@@ -246,9 +255,8 @@ async def test_commits_from_the_loop_do_not_hide_a_lost_lock(owner, database, mo
 
 @ALSO_POOLED
 async def test_a_session_that_the_server_closed_is_replaced(owner, database, proxy):
-    before = proxy.open()
     database.terminate("commits")
-    await eventually(lambda: proxy.open() < before)
+    await eventually(lambda: proxy.open() == 1)
     await asyncio.sleep(0.01)
     await write_on_loop(owner, "second")
     assert database.stored() == ["first", "second"]
@@ -272,16 +280,18 @@ async def test_an_idle_session_that_answers_is_used_again(owner, database, monke
     assert database.pids("commits") == pids
 
 
-async def test_a_full_server_is_not_asked_for_each_commit(postgres, database, proxy, monkeypatch):
-    database.execute("CREATE ROLE only_one LOGIN CONNECTION LIMIT 1")
-    database.execute("CREATE DATABASE only_one OWNER only_one")
-    url = postgres.url("only_one", user="only_one").replace(f":{postgres.port}/", f":{proxy.port}/")
+async def test_a_nearly_full_server_keeps_its_last_connections_and_is_not_asked_again_soon(
+    postgres, database, proxy, monkeypatch
+):
+    database.execute("CREATE ROLE limited LOGIN CONNECTION LIMIT 3")
+    database.execute("CREATE DATABASE limited OWNER limited")
+    url = postgres.url("limited", user="limited").replace(f":{postgres.port}/", f":{proxy.port}/")
     monkeypatch.setattr(loop_writer, "_RECONNECT_S", LIMIT_S)
     async with leading(url) as owner:
         assert await is_declined(owner)
         prepared(owner, "first")()
         attempts = proxy.accepted
-        database.execute("ALTER ROLE only_one CONNECTION LIMIT 2")
+        database.execute("ALTER ROLE limited CONNECTION LIMIT 4")
         assert await is_declined(owner)
         assert proxy.accepted == attempts
         monkeypatch.setattr(loop_writer, "_RECONNECT_S", 0)
@@ -297,6 +307,21 @@ async def test_a_full_pool_holds_up_neither_commits_nor_closing(postgres, url, d
                 await asyncio.to_thread(write)
         await eventually(lambda: len(asyncio.all_tasks()) == 1, timeout_s=10)
     assert database.stored() == ["first", "second"]
+
+
+@pytest.mark.slow
+async def test_a_small_pool_keeps_the_connection_that_a_keyed_submission_needs_later(postgres, url, monkeypatch):
+    monkeypatch.setattr(loop_writer, "_RECONNECT_S", LIMIT_S)
+    monkeypatch.setattr(loop_writer, "_CONNECT_TIMEOUT_S", 3)
+    with pooled(postgres, pool_mode="session", default_pool_size=4) as port:
+        scheduler = Scheduler(url.replace(f":{postgres.port}/", f":{port}/"))
+        scheduler.add_handler("echo", echo)
+        async with asyncio.timeout(LIMIT_S), scheduler:
+            for number in range(3):
+                assert await (await scheduler.submit("echo", {"number": number})).result() == number
+            await eventually(has_stopped_connecting)
+            task = await scheduler.submit("echo", {"number": 1}, idempotency_key="key")
+            assert await task.result() == 1
 
 
 async def test_a_cancelled_commit_drops_the_session_and_the_ledger_is_still_released(owner, database):
