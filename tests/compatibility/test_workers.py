@@ -19,11 +19,27 @@ from wsaios import AsyncClient
 pytestmark = pytest.mark.slow
 HANDLERS = ("--handler", "model/chat", "--handler", "typed:twice", "--handler", "typed:embed")
 TYPED = """
+import os
+from wsaios import Context
+
 def twice(count: int, loud: bool):
     return [2 * count, loud]
 
 def embed():
     return [number / 8 for number in range(384)]
+
+def note(path: str, word: str):
+    with open(path, "a") as notes:
+        print(word, file=notes)
+
+async def retried(context: Context, path: str):
+    await context.step("step", note, path, "step")
+    await context.call("first", "typed:note", {"path": path, "word": "first"})
+    if not os.path.exists(path + ".failed"):
+        note(path + ".failed", "")
+        raise OSError("the first attempt fails")
+    await context.call("second", "typed:note", {"path": path, "word": "second"})
+    return "done"
 """
 EMBEDDING = [number / 8 for number in range(384)]
 
@@ -92,3 +108,15 @@ async def test_the_previous_scheduler_gives_labels_and_examples_to_a_new_worker(
             examples = [("tea", "coffee"), ("coffee", "tea")]
             (task,) = await client.submit_many("model/embed", [{"text": "tea"}], examples=examples)
             assert await task.result(timeout_s=50) == "coffee"
+
+
+@pytest.mark.parametrize("older", ["scheduler", "worker"])
+def test_no_step_runs_again_in_a_retry_between_two_releases(cluster, previous, tmp_path, older):
+    cluster.configure('handlers = ["typed:note", "typed:retried"]\n')
+    cluster.worker("--handler", "typed:note", "--handler", "typed:retried", env=previous if older == "worker" else {})
+    notes = tmp_path / "notes"
+    with Served(cluster.folder, env=previous if older == "scheduler" else {}) as served:
+        body = {"handler": "typed:retried", "arguments": {"path": str(notes)}}
+        task = served.http.post("/tasks", json=body).json()["id"]
+        assert served.http.get(f"/tasks/{task}", params={"wait": 50}).json()["result"] == "done"
+    assert notes.read_text().split() == ["step", "first", "second"]
