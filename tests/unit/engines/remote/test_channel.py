@@ -95,3 +95,18 @@ async def test_answers_from_another_thread_reach_the_requests_that_are_still_awa
     given_up.cancel()
     assert await awaited is True
     assert not caplog.records
+
+
+async def test_a_child_is_not_alone_unless_its_function_says_so(channel, sent):
+    channel.ask_async(ATTEMPTS, CHILD)
+    await let_others_react()
+    assert sent == [CHILD]
+
+
+async def test_a_request_from_another_event_loop_gets_a_future_of_that_loop(channel):
+    async def ask():
+        answer = channel.ask_async(ATTEMPTS, STOP)
+        channel.receive(Answers([Answer(1, msgspec.msgpack.encode(True))]))
+        return await answer
+
+    assert await asyncio.to_thread(asyncio.run, ask()) is True
