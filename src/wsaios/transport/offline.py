@@ -24,6 +24,7 @@ from wsaios.scheduler.requests import (
     Request,
     Responder,
 )
+from wsaios.scheduler.service.futures import settle
 
 Operation = Callable[[Responder], Awaitable[A]]
 
@@ -175,22 +176,13 @@ class OfflineAccess:
             wiring.reader.stop()
             # Answer only after releasing the ledger: the caller may start a scheduler next.
             for pending, answer in zip(operations, answers, strict=True):
-                _settle(pending.answer, answer)
+                settle(pending.answer, answer)
 
     def _fail(self, error: Exception) -> None:
         operations = self._pending
         self._pending = deque()
         for pending in operations:
-            _settle(pending.answer, error)
-
-
-def _settle(future: "asyncio.Future[Any]", answer: object) -> None:
-    if future.done():
-        return
-    if isinstance(answer, BaseException):
-        future.set_exception(answer)
-    else:
-        future.set_result(answer)
+            settle(pending.answer, error)
 
 
 async def migrate_if_older(url: str) -> None:

@@ -1,6 +1,7 @@
 """The frames that carry requests and answers between processes."""
 
 import re
+from functools import cache
 from typing import (
     Annotated,
     Any,
@@ -120,3 +121,9 @@ def answer_type(request: type[Request[Any]]) -> Any:
     """Return the type of the answer to a request class."""
     (base,) = (base for base in getattr(request, "__orig_bases__", ()) if get_args(base))
     return get_args(base)[0]
+
+
+@cache
+def answer_decoder(request: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
+    """Return the decoder for the answers to a request class."""
+    return msgspec.msgpack.Decoder(answer_type(request))

@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
+from typing import Any
 
 from wsaios.kernel.ports.events import Closed
 from wsaios.kernel.tasks.task import Batch
@@ -49,11 +51,7 @@ class Waiters:
 
     def drop(self, task_id: int, future: "asyncio.Future[Closed | None]") -> None:
         """Unregister a future that `task` returned."""
-        waiting = self._tasks.get(task_id)
-        if waiting is not None and future in waiting:
-            waiting.remove(future)
-            if not waiting:
-                del self._tasks[task_id]
+        _unregister(self._tasks, task_id, future)
 
     def batch(self, batch_id: int) -> "asyncio.Future[BatchOrRun | None]":
         """Return a future that resolves when the batch or run finishes."""
@@ -63,11 +61,7 @@ class Waiters:
 
     def drop_batch(self, batch_id: int, future: "asyncio.Future[BatchOrRun | None]") -> None:
         """Unregister a future that `batch` returned."""
-        waiting = self._batches.get(batch_id)
-        if waiting is not None and future in waiting:
-            waiting.remove(future)
-            if not waiting:
-                del self._batches[batch_id]
+        _unregister(self._batches, batch_id, future)
 
     def listen(self, listener: Listener, *, waits: bool = True) -> Callable[[], None]:
         """Pass every finished task to `listener`, and return a function that unregisters it.
@@ -132,15 +126,19 @@ class Waiters:
         for listener in list(self._listeners):
             listener([])
 
-    def _take_futures(self) -> list["asyncio.Future[Closed | None] | asyncio.Future[BatchOrRun | None]"]:
-        waiting: list[asyncio.Future[Closed | None] | asyncio.Future[BatchOrRun | None]] = []
-        for tasks in self._tasks.values():
-            waiting.extend(tasks)
-        for batches in self._batches.values():
-            waiting.extend(batches)
+    def _take_futures(self) -> list[asyncio.Future[Any]]:
+        waiting: list[asyncio.Future[Any]] = [*chain(*self._tasks.values()), *chain(*self._batches.values())]
         self._tasks.clear()
         self._batches.clear()
         return [future for future in waiting if not future.done()]
+
+
+def _unregister(futures: dict[int, list[asyncio.Future[Any]]], work_id: int, future: asyncio.Future[Any]) -> None:
+    waiting = futures.get(work_id)
+    if waiting is not None and future in waiting:
+        waiting.remove(future)
+        if not waiting:
+            del futures[work_id]
 
 
 def _nothing() -> None:

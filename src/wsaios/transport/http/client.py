@@ -6,7 +6,6 @@ import tempfile
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
-from functools import cache
 from secrets import token_hex
 from typing import Any, Final
 
@@ -16,7 +15,7 @@ from wsaios.kernel.errors import InvalidInput, NoOwner, QuotaExceeded, RateLimit
 from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.api.compatibility import check_known
 from wsaios.scheduler.api.http_frames import MAX_BODY_BYTES, framed
-from wsaios.scheduler.api.messages import answer_type, encode_request
+from wsaios.scheduler.api.messages import answer_decoder, encode_request
 from wsaios.scheduler.requests import A, BatchOpen, Flush, FollowOpen, Ranges, Request
 from wsaios.scheduler.service.waiting.id_set import IdSet
 from wsaios.transport.http.failover import Failover
@@ -50,7 +49,7 @@ class HttpClient:
         """
         # A proxy can deliver the first attempt after the second, so each of them must look for the other.
         body = framed(encode_request(request.resent()))
-        answer: A = await self.send(request, lambda: body, _decoder(type(request)), no_deadline=no_deadline)
+        answer: A = await self.send(request, lambda: body, answer_decoder(type(request)), no_deadline=no_deadline)
         return answer
 
     async def send(
@@ -153,8 +152,3 @@ class HttpUpload:
         while self._file.seek(position) == position and (chunk := self._file.read(_CHUNK_BYTES)):
             position += len(chunk)
             yield chunk
-
-
-@cache
-def _decoder(kind: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
-    return msgspec.msgpack.Decoder(answer_type(kind))

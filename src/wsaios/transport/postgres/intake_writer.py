@@ -19,6 +19,7 @@ from wsaios.kernel.errors import (
 from wsaios.kernel.ids import IdRange, encode
 from wsaios.kernel.tasks.intake import IntakeKind, IntakeTask
 from wsaios.ledger.postgres.connection import SharedConnection
+from wsaios.scheduler.service.futures import settle
 
 T = TypeVar("T")
 _MAX_SUBMITS: Final = 1000
@@ -198,12 +199,7 @@ class IntakeWriter:
         except Exception as error:  # noqa: BLE001  # any error must reach every waiting caller
             outcomes = [error] * len(calls)
         for call, outcome in zip(calls, outcomes, strict=True):
-            if call.future.done():
-                continue
-            if isinstance(outcome, int):
-                call.future.set_result(outcome)
-            else:
-                call.future.set_exception(outcome)
+            settle(call.future, outcome)
 
     async def _write_together(self, calls: list[PendingSubmit], ids: IdRange) -> list[int | Exception]:
         body = self._encode([call.entry for call in calls])

@@ -7,7 +7,7 @@ import time
 from itertools import count
 from pathlib import Path
 from secrets import token_hex
-from typing import Any, Final, cast
+from typing import Final, cast
 
 import msgspec
 
@@ -25,7 +25,7 @@ from wsaios.scheduler.api.messages import (
     Refused,
     RequestFrame,
     WelcomeWithProblem,
-    answer_type,
+    answer_decoder,
     encode_request,
 )
 from wsaios.scheduler.requests import A, AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
@@ -69,7 +69,6 @@ class Connection(asyncio.Protocol):
         self._greetings = msgspec.msgpack.Decoder(WelcomeWithProblem | Refused | Closing)
         self._answers = msgspec.msgpack.Decoder(FromLeader)
         self._encode = msgspec.msgpack.Encoder().encode
-        self._decoders: dict[type, msgspec.msgpack.Decoder[Any]] = {}
         self.problem = ""
         """Why the scheduler could not write to the ledger at the time of the handshake, if so."""
         self._logged_problem = ""
@@ -246,7 +245,7 @@ class Connection(asyncio.Protocol):
             elif self._pending.pop(request_id, None) is not None and self.alive and not isinstance(request, _End):
                 self._out.put(self._encode(Drop(request_id)))
             raise
-        answer: A = self._decoder(type(request)).decode(value)
+        answer: A = answer_decoder(type(request)).decode(value)
         return answer
 
     def _end(self, end: type[_End], future: "asyncio.Future[msgspec.Raw]") -> None:
@@ -254,12 +253,6 @@ class Connection(asyncio.Protocol):
         if future.exception() is None and self.alive:
             handle = msgspec.msgpack.decode(future.result(), type=int)
             self._out.put(self._encode(RequestFrame(next(self._request_ids), end(handle))))
-
-    def _decoder(self, kind: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
-        decoder = self._decoders.get(kind)
-        if decoder is None:
-            decoder = self._decoders[kind] = msgspec.msgpack.Decoder(answer_type(kind))
-        return decoder
 
     def _on_greeting(self, body: bytes) -> None:
         greeting = self._greetings.decode(body)

@@ -1,7 +1,6 @@
 """Framing on the socket: a four-byte big-endian length, followed by that many bytes of msgpack."""
 
 import asyncio
-from collections import deque
 from typing import Final
 
 from wsaios.kernel.storage.blobs import MAX_MODEL_BYTES
@@ -68,7 +67,7 @@ class FrameWriter:
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._frames: list[bytes] = []
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._resumed = asyncio.Event()
         self.paused = False
 
     def put(self, body: bytes) -> None:
@@ -92,19 +91,14 @@ class FrameWriter:
     async def room(self) -> None:
         """Wait until writing is not paused."""
         while self.paused:
-            future: asyncio.Future[None] = self._loop.create_future()
-            self._waiting.append(future)
-            await future
+            await self._resumed.wait()
 
     def pause(self) -> None:
         """Pause writing, because the transport's buffer is full."""
         self.paused = True
+        self._resumed.clear()
 
     def resume(self) -> None:
         """Resume writing and wake all waiters, because the buffer has drained or the connection is lost."""
         self.paused = False
-        waiting = self._waiting
-        self._waiting = deque()
-        for future in waiting:
-            if not future.done():
-                future.set_result(None)
+        self._resumed.set()

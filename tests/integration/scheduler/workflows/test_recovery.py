@@ -70,7 +70,7 @@ async def test_items_that_run_are_waited_for_when_the_next_ones_cannot_begin(
             assert "step 'each' failed: step 'each', CEL" in ended.failure.message
         else:
             assert await second.run_result(left.id) == {"each": [2, 3, None, None]}
-        totals = await second._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await second._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
         assert sum(totals.live.values()) == 0
         await second.stop()
 
@@ -171,7 +171,7 @@ async def test_a_run_that_cannot_be_read_can_be_cancelled_also_when_its_owner_di
         assert (await second.run_end(run.id, timeout_s=SOON)).state == "cancelled"
         with pytest.raises(NotPossible, match="it is cancelled; it has ended"):
             await second.cancel(run.id)
-        totals = await second._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await second._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
         assert sum(totals.live.values()) == 0
         with closing(apsw.Connection(str(path))) as base:
             base.set_busy_timeout(30_000)

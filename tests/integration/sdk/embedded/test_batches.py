@@ -81,7 +81,7 @@ async def test_an_error_in_a_late_row_leaves_nothing(scheduler: Scheduler) -> No
             await scheduler.submit_many("note", rows())
         for _ in range(50):
             await scheduler.flush()
-        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
     assert ran == []
     assert sum(totals.live.values()) + sum(totals.ended.values()) == 0
 

@@ -24,7 +24,7 @@ async def test_a_failed_commit_raises_and_the_next_call_works(scheduler: Schedul
             await scheduler.submit("one", idempotency_key="k")
         task = await scheduler.submit("one", idempotency_key="k")
         assert await task.result(timeout_s=10) == 1
-        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
     assert faults.hit == 1
     assert sum(totals.ended.values()) == 1
 
@@ -54,7 +54,7 @@ async def test_a_batch_whose_ledger_goes_away_while_its_rows_are_read_is_to_be_s
             await scheduler.submit_many("one", rows())
         batch = await scheduler.submit_many("one", [{"n": n} for n in range(5)])
         assert (await batch.wait(timeout_s=20)).ended == {"succeeded": 5}
-        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
     assert sum(totals.ended.values()) == 5
 
 
@@ -214,7 +214,7 @@ async def test_what_was_sent_behind_a_failed_commit_is_not_written(scheduler: Sc
         await faults.reached.wait()
         faults.fails.set()
         answers = await asyncio.gather(*first, *second, return_exceptions=True)
-        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
     assert {type(answer) for answer in answers} == {errors.Unacknowledged}
     assert sum(totals.live.values()) == 1
 

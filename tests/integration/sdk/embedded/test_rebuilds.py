@@ -82,9 +82,9 @@ async def test_what_never_ran_is_not_lost_when_two_commits_in_a_row_fail(schedul
         answers = await asyncio.gather(*(scheduler.submit("work", {"n": n}) for n in (1, 2, 3)), return_exceptions=True)
         assert {type(answer) for answer in answers} == {errors.Unacknowledged}
         async with asyncio.timeout(10):
-            while sum((await scheduler._wiring.service.totals()).ended.values()) < 4:  # noqa: ASYNC110, SLF001  # their ids are unknown
+            while sum((await scheduler._wiring.reads.totals()).ended.values()) < 4:  # noqa: ASYNC110, SLF001  # their ids are unknown
                 await asyncio.sleep(0.01)
-        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
     assert totals.ended == {State.SUCCEEDED: 4}
     assert sorted(ran) == [0, 1, 2, 3]
 

@@ -323,7 +323,7 @@ async def test_bad_input_names_the_field_and_changes_nothing(
         with pytest.raises(errors.InvalidInput) as caught:
             await scheduler.submit("any", arguments, **options)
         assert caught.value.field == told
-        totals = await scheduler._wiring.service.totals()  # noqa: SLF001  # what the ledger itself counts
+        totals = await scheduler._wiring.reads.totals()  # noqa: SLF001  # what the ledger itself counts
     assert sum(totals.live.values()) + sum(totals.ended.values()) == 0
 
 

@@ -219,13 +219,6 @@ class Executor(ReadyIndex):
         )
         return self.ordering.policy.key(facts)
 
-    def lane_us(self, lane: str, handler: str = "") -> float | None:
-        """Return the recent mean time that a call holds a slot of the lane, or None if no call has finished.
-
-        Uses the handler's own mean if it has one in this lane.
-        """
-        return self.timings.lane_us(lane, handler)
-
     def run_us(self, handler: str) -> int:
         """Return the handler's recent mean run time, or 0 if none of its calls has finished."""
         return self.timings.run_us(handler)

@@ -13,6 +13,7 @@ from wsaios.kernel.functions.clean_ups import (
     decode_unfinished,
     recent_key,
 )
+from wsaios.kernel.functions.durable import end_of
 from wsaios.kernel.monitoring.attention import AttentionItem
 from wsaios.kernel.ports.ledger import RecordsBetween
 from wsaios.kernel.ports.telemetry import CleanUpCount
@@ -25,7 +26,6 @@ _MAX_DESCRIBED: Final = 1000
 _MAX_NAMED: Final = 5
 _PAGE: Final = 1000
 _LISTING: Final = "`wsaios task clean-ups` lists them all"
-_LAST_CHARACTER: Final = "\U0010ffff"
 _OUTCOMES: Final[dict[UnfinishedKind, str]] = {
     "not_run": "that could not run",
     "failed": "that failed",
@@ -46,7 +46,7 @@ async def unfinished_clean_ups(
     prefix = recent_key(tenant) if tenant else ""
     # No key is the beginning of another, so this sorts between the cursor's key and the next.
     low = max(prefix, f"{_key_in(request.cursor)}!") if request.cursor else prefix
-    query = RecordsBetween(RECENTLY_UNFINISHED, low, prefix + _LAST_CHARACTER, limit, descending=False, now_us=now_us)
+    query = RecordsBetween(RECENTLY_UNFINISHED, low, end_of(prefix), limit, descending=False, now_us=now_us)
     return [decode_unfinished(record.value) for record in (await reads.asked(query)).records]
 
 

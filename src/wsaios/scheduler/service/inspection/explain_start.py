@@ -125,7 +125,7 @@ def starts_in_s(core: Core, lane: str, priority_class: int, ahead: int, sort_key
     slots = core.executor.slots
     reserved = sum(slots.reserved.get(lane, ())[priority_class + 1 :])
     overdue = calls_without_attempt(core, lane)
-    mean_us = core.executor.lane_us(lane)
+    mean_us = core.executor.timings.lane_us(lane)
     usable = slots.slots(lane) - reserved - len(overdue)
     if mean_us is None or usable <= 0:
         return None
@@ -140,7 +140,7 @@ def starts_in_s(core: Core, lane: str, priority_class: int, ahead: int, sort_key
     prefetched = max(0, len(busy) + len(overdue) - slots.slots(lane))
     # The start times of prefetched calls are unknown, so assume that they have shared the slots equally.
     calls_per_slot = max(1.0, len(busy) / slots.slots(lane))
-    held_us = cache(lambda handler: max(1.0, core.executor.lane_us(lane, handler) or 0.0))
+    held_us = cache(lambda handler: max(1.0, core.executor.timings.lane_us(lane, handler) or 0.0))
     # For each running call, how long such a call usually holds its slot, and its age, in µs.
     calls = [
         (
@@ -174,7 +174,7 @@ def fills_for_s(core: Core, view: TaskView, now_us: int) -> float:
     """Return how many more seconds a task's micro-batch may wait for more rows."""
     window = core.executor.windows.get(view.shard.id)
     until_us = (
-        core.cycle.fills_until_us(view.shard.id)
+        core.cycle.parking.fill_deadlines_us.get(view.shard.id)
         if window is not None and window.parked is Parked.FILLING_MICRO_BATCH
         else None
     )

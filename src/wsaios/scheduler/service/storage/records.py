@@ -6,6 +6,7 @@ from functools import partial
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.durable import end_of
 from wsaios.kernel.ports.events import WriteRecords
 from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey
 from wsaios.kernel.storage.record import MAX_KEY_BYTES, MAX_WRITE_BYTES, Record, RecordChange
@@ -15,7 +16,6 @@ from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.shared_query import SharedQuery
 
 _MAX_PAGE = 10_000
-_LAST_CHARACTER = "\U0010ffff"
 
 
 class RecordService:
@@ -53,20 +53,17 @@ class RecordService:
         return [] if record is None else [record]
 
     async def _read_keys(self, collection: str, keys: Sequence[str]) -> dict[str, Record]:
-        records = await self._find(RecordsByKey(collection, tuple(keys), self._clock.now_us()))
-        return {record.key: record for record in records}
+        answer = await self._reads.asked(RecordsByKey(collection, tuple(keys), self._clock.now_us()))
+        return {record.key: record for record in answer.records}
 
     async def scan(self, collection: str, prefix: str, after: str, limit: int, *, descending: bool) -> list[Record]:
         """Return up to `limit` records whose key starts with `prefix` and follows `after`, in key order or reversed."""
         low = prefix
-        high = prefix + _LAST_CHARACTER
+        high = end_of(prefix)
         if after and descending:
             high = min(high, after)
         elif after:
             low = max(low, after + "\0")
         check_integer("limit", limit, 1, _MAX_PAGE)
-        return await self._find(RecordsBetween(collection, low, high, limit, descending, self._clock.now_us()))
-
-    async def _find(self, query: RecordsByKey | RecordsBetween) -> list[Record]:
-        records: list[Record] = (await self._reads.asked(query)).records
-        return records
+        query = RecordsBetween(collection, low, high, limit, descending, self._clock.now_us())
+        return (await self._reads.asked(query)).records
