@@ -63,10 +63,10 @@ class ConfigFile:
         name = self.path.name
         try:
             text = await asyncio.to_thread(read_document, self.path, name)
-        except OSError as error:
-            if isinstance(error, FileNotFoundError) and not self.document:
+        except InputError as error:
+            if isinstance(error.__cause__, FileNotFoundError) and not self.document:
                 return
-            raise InputError(name, "", f"cannot be read: {error.strerror or error}") from None
+            raise
         if text != self._text:
             self._text = text
             self._since_s = time.monotonic()

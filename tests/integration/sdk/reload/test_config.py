@@ -93,6 +93,13 @@ async def test_an_invalid_change_is_rejected_whole(capfd, bad, path):
         await becomes(partial(limits, scheduler), {"key:db": 3})
 
 
+async def test_a_file_is_optional_and_can_be_added_later(capfd):
+    async with watching() as scheduler:
+        write(limit(1))
+        await becomes(partial(limits, scheduler), {"key:db": 1})
+    assert "was not loaded" not in capfd.readouterr().err
+
+
 async def test_a_file_that_is_being_written_is_not_used(monkeypatch, capfd):
     monkeypatch.setattr(sources, "SETTLE_REMOVAL_S", 3600.0)
     write(limit(1) + limit(2, "key:last"))
