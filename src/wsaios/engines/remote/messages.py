@@ -193,7 +193,7 @@ class Codec(Generic[M]):
             kind: hmac.new(hmac.digest(secret, f"{_VERSION} {kind.__name__} {lane}".encode(), "sha256"), None, "sha256")
             for kind in (Command, Notice)
         }
-        self._incoming = incoming
+        self._incoming: type[M] = incoming
         self._decoder: msgspec.msgpack.Decoder[M] = msgspec.msgpack.Decoder(incoming)
         self._warn = warn
         self.dropped = 0

@@ -1,19 +1,18 @@
 """The NOTIFY payloads in which the leader pushes live text to one client.
 
 Every user of a database may listen and send on any channel, and monitoring tools show the channels' names. The payloads
-are therefore encrypted and signed with a key that only the client's requests contain.
+are therefore encrypted and authenticated with a key that only the client's requests contain.
 """
 
-import hmac
 from base64 import b64decode, b64encode
-from hashlib import sha256, shake_256
+from hashlib import sha256
 from typing import Final
 
 import msgspec
 
+from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.tasks.live_text import TextPage
 
-_TAG_BYTES: Final = 16
 _DATA_BYTES: Final = 5800
 """With its header and its tag, and in base64, this much stays below NOTIFY's limit of 8,000 bytes."""
 
@@ -47,33 +46,32 @@ def split(push: bytes) -> list[bytes]:
 
 
 class Channel:
-    """A client's channel. Each payload is an HMAC of a fragment, and the fragment encrypted with that as its IV."""
+    """A client's channel, whose payloads are fragments encrypted with AES-SIV.
+
+    Raises:
+        MissingExtra: cryptography is not installed.
+    """
 
     def __init__(self, key: bytes) -> None:
+        # Imported here, so that programs without live text don't wait for it.
+        try:
+            from cryptography.exceptions import InvalidTag  # noqa: PLC0415
+            from cryptography.hazmat.primitives.ciphers.aead import AESSIV  # noqa: PLC0415
+        except ModuleNotFoundError as error:
+            raise MissingExtra("cryptography, which live text needs on PostgreSQL,", "postgres") from error
         self.key = key
         self.name = "wsaios_text_" + sha256(key).hexdigest()[:32]
-        self._signing_key = hmac.digest(key, b"sign", "sha256")
-        self._encryption_key = hmac.digest(key, b"encrypt", "sha256")
+        self._cipher = AESSIV(key)
+        self._invalid_tag = InvalidTag
 
     def encode(self, fragment: Fragment) -> str:
         """Return the payload for a fragment."""
-        data = msgspec.msgpack.encode(fragment)
-        tag = self._tag_of(data)
-        return b64encode(tag + self._xor_with_key_stream(data, tag)).decode()
+        return b64encode(self._cipher.encrypt(msgspec.msgpack.encode(fragment), None)).decode()
 
     def decode(self, payload: str) -> Fragment | None:
         """Return the fragment in a payload, or None if the payload wasn't made with this key."""
         try:
-            received = b64decode(payload)
-        except ValueError:
+            data = self._cipher.decrypt(b64decode(payload), None)
+        except (ValueError, self._invalid_tag):
             return None
-        tag = received[:_TAG_BYTES]
-        data = self._xor_with_key_stream(received[_TAG_BYTES:], tag)
-        return _FRAGMENT.decode(data) if hmac.compare_digest(tag, self._tag_of(data)) else None
-
-    def _tag_of(self, data: bytes) -> bytes:
-        return hmac.digest(self._signing_key, data, "sha256")[:_TAG_BYTES]
-
-    def _xor_with_key_stream(self, data: bytes, tag: bytes) -> bytes:
-        key_stream = shake_256(self._encryption_key + tag).digest(len(data))
-        return (int.from_bytes(data) ^ int.from_bytes(key_stream)).to_bytes(len(data))
+        return _FRAGMENT.decode(data)

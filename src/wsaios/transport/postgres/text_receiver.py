@@ -9,7 +9,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from itertools import count
 from secrets import token_bytes
 from typing import Final
@@ -94,13 +94,16 @@ class TextReceiver:
     def __init__(self, listen: Listen, send: Send) -> None:
         self._listen = listen
         self._send = send
-        self._channel = Channel(token_bytes(32))
         self._streams: dict[int, list[_Stream]] = {}
         self._new_streams: list[_Stream] = []
         self._subscriber = Notifier(self._subscribe_new_streams)
         self._subscriptions: dict[int, _Subscription] = {}
         self._numbers = count()
         self._has_had_push = False
+
+    @cached_property
+    def _channel(self) -> Channel:
+        return Channel(token_bytes(32))
 
     async def read(self, request: ReadTexts) -> list[TextPage | None]:
         """Answer a request as the leader would, or raise its error. A wait lasts until its subscription ends."""

@@ -1,7 +1,11 @@
 """Only the holder of a channel's key can read or make its payloads."""
 
+import sys
 from base64 import b64decode, b64encode
 
+import pytest
+
+from wsaios.kernel.errors import MissingExtra
 from wsaios.transport.postgres.text_pushes import Channel, Fragment, split
 
 CHANNEL = Channel(b"1" * 32)
@@ -27,3 +31,9 @@ def test_the_largest_fragment_fits_a_notification():
     shares = split(push)
     assert b"".join(shares) == push
     assert len(CHANNEL.encode(Fragment(1 << 62, 1 << 62, 1 << 62, is_last=False, data=shares[0]))) < 8000
+
+
+def test_without_cryptography_the_error_names_the_extra(monkeypatch):
+    monkeypatch.setitem(sys.modules, "cryptography.exceptions", None)
+    with pytest.raises(MissingExtra, match=r"\[postgres\]"):
+        Channel(b"1" * 32)
