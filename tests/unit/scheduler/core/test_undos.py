@@ -156,6 +156,30 @@ def test_the_next_task_of_an_order_key_waits_for_the_undo_of_a_child():
     assert run_undos(rig) == ["child", "next"]
 
 
+@pytest.mark.parametrize("commits, rebuilds", [*((count, False) for count in range(1, 7)), (6, True)])
+def test_the_next_task_of_an_order_key_waits_for_the_undo_of_work_that_a_child_has_left(commits, rebuilds):
+    rig, *parent = after_a_step(order_key="seat")
+    rig.step(WatchStep("leg", *parent, StepWait("leg", "call", "echo"), NewTask("echo", b"{}")))
+    child = started(rig)
+    rig.step(WatchStep("hold", *child, StepWait("hold", "call", "echo"), NewTask("echo", b"{}")))
+    left_behind = started(rig)
+    open_undo(rig, *left_behind, "free")
+    suspend(rig, *left_behind)
+    end_call(rig, *left_behind)
+    rig.submit(NewTask("echo", b'"next"', order_key="seat"))
+    rig.works.clear()
+    rig.land(rig.launch(Reported(None, [Ended(*child, Verdict.SUCCEEDED, result=b"1")])))
+    for _ in range(commits - 1):
+        rig.land(rig.launch())
+    if rebuilds:
+        rig.rebuild()
+        rig.step()
+    rig.land(rig.launch(Reported(None, [Ended(*parent, Verdict.SUCCEEDED, result=b"1")])))
+    while rig.told:
+        rig.land(rig.launch())
+    assert run_undos(rig) == ["free", "next"]
+
+
 def test_an_undo_waits_for_a_thread_that_has_timed_out_in_an_earlier_attempt():
     rig, task, fence = after_a_step()
     open_undo(rig, task, fence, "free")

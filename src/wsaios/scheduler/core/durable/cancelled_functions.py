@@ -90,6 +90,9 @@ class CancelledFunctions:
         for task_id, stored in self._all.items():
             if not stored.is_concluded:
                 self._queue_of(stored)[task_id] = stored
+                table.order_queues.keep_turns_above(task_id, Lineage(stored.above))
+            for undo_task in stored.undo_tasks:
+                table.order_queues.keep_turns_above(undo_task, Lineage(stored.above))
         # By the name of some work, how many of the cancellations are below it.
         self._below = Counter(name for stored in self._all.values() for name in stored.above)
         self._names = set(map(encode, self._all))

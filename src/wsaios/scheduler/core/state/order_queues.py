@@ -71,6 +71,9 @@ class OrderQueues:
         # The tasks whose kept turns have a fact, and those whose facts the commit under construction must write.
         self._stored_turns = set(self._kept_turns)
         self._unstored_turns: set[int] = set()
+        # The tasks that `keep_turns_above` holds, with the work above each, and the same by the name of that work.
+        self._above: dict[int, set[str]] = {}
+        self._below: dict[str, set[int]] = {}
         self._has_changed_fact = bool(self._changed_queues)
         self.active = bool(self._changed_queues or self._kept_turns)
 
@@ -108,16 +111,18 @@ class OrderQueues:
             return
         # Assume that a function has left something behind, until `steps_closed` is called.
         has_open_steps = body.durable is not None and body.durable.needs_closing(task.state)
+        has_steps = body.durable is not None and body.durable.recorded
         previous_state, _, previous_fence, _ = body.history[-2]
         # A client that cancels a task while no scheduler runs does not know whether a worker still has a call of it.
         was_interrupted = task.state == State.CANCELLED and previous_state == State.RUNNING
         may_have_call = was_interrupted or body.flags & Flag.OUTLIVED
+        below = sorted(self._below.get(encode(task.id), ())) if self._below else []
         # `outliving` has the calls of all tasks that still run after a cancellation or a timeout. One of them may
-        # belong to work that this task has started, so keep the turn for now. `settle` checks that before this commit,
-        # and releases the turn if nothing keeps it.
-        if has_open_steps or may_have_call or self._lineages.outliving:
+        # belong to work that this task has started, and work below a function may be cancelled in this very step. So
+        # keep the turn for now. `settle` checks that before this commit, and releases the turn if nothing keeps it.
+        if has_open_steps or has_steps or may_have_call or below or self._lineages.outliving:
             calls = [(task.id, previous_fence)] if was_interrupted else []
-            self._kept_turns[task.id] = KeptTurn(entry_key, has_open_steps, calls)
+            self._kept_turns[task.id] = KeptTurn(entry_key, has_open_steps, calls, below)
             self._unstored_turns.add(task.id)
             self.active = True
         else:
@@ -128,7 +133,10 @@ class OrderQueues:
         return task_id in self._kept_turns
 
     def keep_turns_above(self, task_id: int, lineage: Lineage) -> None:
-        """Let the finished tasks in this lineage keep their turns until the steps of `task_id` are closed."""
+        """Let the tasks in this lineage keep their turns until the steps of `task_id` are closed, whenever they end."""
+        self._above.setdefault(task_id, set()).update(lineage.above)
+        for name in lineage.above:
+            self._below.setdefault(name, set()).add(task_id)
         for keeper_id, kept in self._kept_turns.items():
             if keeper_id != task_id and encode(keeper_id) in lineage.above and task_id not in kept.below:
                 kept.below.append(task_id)
@@ -149,6 +157,10 @@ class OrderQueues:
 
     def release_turns_above(self, task_id: int) -> None:
         """Reverse `keep_turns_above`."""
+        for name in self._above.pop(task_id, ()):
+            self._below[name].discard(task_id)
+            if not self._below[name]:
+                del self._below[name]
         for keeper_id, kept in self._kept_turns.items():
             if task_id in kept.below:
                 kept.below.remove(task_id)
