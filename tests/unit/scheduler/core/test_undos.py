@@ -174,7 +174,10 @@ def test_the_next_task_of_an_order_key_waits_for_the_undo_of_work_that_a_child_h
     if rebuilds:
         rig.rebuild()
         rig.step()
-    rig.land(rig.launch(Reported(None, [Ended(*parent, Verdict.SUCCEEDED, result=b"1")])))
+    # As in the loop, the core gets the report together with the ledger's last answer.
+    report = Reported(None, [Ended(*parent, Verdict.SUCCEEDED, result=b"1")])
+    rig.core.take([report], rig.now_us, rig.told.pop() if rig.told else None)
+    rig.land(rig.launch())
     while rig.told:
         rig.land(rig.launch())
     assert run_undos(rig) == ["free", "next"]
