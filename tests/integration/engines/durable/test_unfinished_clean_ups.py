@@ -91,7 +91,10 @@ async def test_a_clean_up_that_gives_up_in_the_first_step_is_recorded_until_its_
     await task.cancel()
     assert (await record_of(task)).kind == "failed"
     replayed = True
+    began.clear()
     await scheduler.replay(task.id)
+    # A cancellation before the function is back in its step would get a record of its own.
+    await began.wait()
     await task.cancel()
     assert (await task.status()).unfinished_clean_up is None
 
