@@ -163,7 +163,7 @@ async def test_a_stream_yields_pieces_and_ends_with_the_counts(smol):
     (output,) = await smol.answer([ask(FRANCE, stop="is P")], on_piece=lambda _, piece: pieces.append(piece) or True)
     assert len(pieces) > 2
     assert output.value == "The capital of France "
-    assert output.value.startswith("".join(pieces))
+    assert "".join(pieces) == output.value
     assert (output.finish_reason, output.input_tokens) == ("stop", 37)
 
 
