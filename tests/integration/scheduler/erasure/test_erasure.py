@@ -272,6 +272,7 @@ async def test_a_scheduler_that_stops_leaves_no_erasure_running(monkeypatch):
 
 async def test_descendants_are_found_between_pages_of_other_tasks(url, monkeypatch):
     monkeypatch.setattr(scope, "PAGE", 3)
+    monkeypatch.setattr("wsaios.scheduler.service.inspection.inspect._INDEX_ENTRIES_PER_ROW", 0)
     scheduler = Scheduler(url)
 
     @scheduler.handler()
@@ -289,7 +290,10 @@ async def test_descendants_are_found_between_pages_of_other_tasks(url, monkeypat
         for name in "abc":
             others = await scheduler.submit_many("leaf", [{}] * 7)
             await scheduler.wait(others.id)
+            # More than one query examines, so that some queries find no task of the tenant.
+            strangers = await scheduler.submit_many("leaf", [{}] * 30, tenant="other")
+            await scheduler.wait(strangers.id)
             await scheduler.signal_task(root.id, name)
         await root.result()
         assert (await scheduler.erase(task=root.id)).tasks == 4
-        assert len(await scheduler.tasks()) == 21
+        assert len(await scheduler.tasks(limit=200)) == 111
