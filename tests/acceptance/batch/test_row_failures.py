@@ -19,6 +19,20 @@ from wsaios import Scheduler
 scheduler = Scheduler()
 scheduler.add_model("chat", model="first", params={"temperature": 0}, price={"input": 1, "output": 2})
 """
+ENDS_DURING_THE_FIRST_CHECK = """
+from wsaios.batches.sharing import leader, missing_models
+
+check = missing_models.MissingModels.check
+
+
+async def answer_late(self):
+    missing_models.MissingModels.check = check
+    await asyncio.sleep(2)
+
+
+leader.TICK_S = 0
+missing_models.MissingModels.check = answer_late
+"""
 
 
 @pytest.fixture
@@ -161,6 +175,14 @@ def test_a_model_that_is_declared_only_in_code_stops_the_run_with_the_lines_to_a
     job.folder.write("job.py", FUNCTIONS)
     job.run(function)
     assert len(job.results) == 8
+
+
+def test_such_a_model_also_stops_a_run_whose_last_row_fails_during_a_check(job):
+    job.folder.write("job.py", FUNCTIONS + DECLARATION + ENDS_DURING_THE_FIRST_CHECK)
+    job.folder.write("wsaios.toml", "")
+    job.rows("a", "b")
+    job.run("reply", status=2)
+    assert "[models.chat]" in job.output
 
 
 def test_a_function_that_does_without_the_model_of_its_module_still_runs(job):

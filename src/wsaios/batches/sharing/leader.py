@@ -193,6 +193,8 @@ class LeaderHost(Host):
                 if self._refusal is not None:
                     raise self._refusal
             await finished
+            # The last rows can have failed while the loop's check was waiting for its answer.
+            await self._missing_models.check()
         finally:
             finished.cancel()
 
