@@ -2,10 +2,8 @@
 
 import os
 import sys
-from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from benchmarks.harness.figures import Values, prefixed
 from benchmarks.harness.machine import ROOT
 from benchmarks.harness.processes import BenchmarkFailed, Job
 from tests.compatibility.releases import unpack
@@ -31,9 +29,7 @@ def launcher_of(version: str, folder: Path) -> tuple[str, ...]:
     return "env", "PYTHONDONTWRITEBYTECODE=", f"PYTHONPATH={source}{os.pathsep}{ROOT}", sys.executable, "-m"
 
 
-def with_earlier(job: Job, measure: Callable[[Sequence[str]], Values]) -> Values:
-    """Call `measure` with the launcher of this checkout, and of the job's `earlier`, whose keys get that prefix."""
+def launchers(job: Job) -> dict[str, tuple[str, ...]]:
+    """Return the launchers of this checkout and of the job's `earlier`, by the prefix of their figures' keys."""
     folder = Path(job.folder)
-    own = measure(launcher_of(".", folder))
-    earlier = measure(launcher_of(job.string("earlier"), folder))
-    return own | prefixed("earlier", earlier)
+    return {"": launcher_of(".", folder), "earlier_": launcher_of(job.string("earlier"), folder)}

@@ -16,7 +16,7 @@ from benchmarks.harness.figures import MS, Values, percentile, prefixed
 from benchmarks.harness.processes import Job
 from benchmarks.harness.programs import program
 from benchmarks.harness.servers import Servers
-from benchmarks.harness.sources import with_earlier
+from benchmarks.harness.sources import launchers
 from benchmarks.measures.streams import ENVIRONMENT
 from benchmarks.peers.stream_delays import TOKEN_MS
 
@@ -29,13 +29,12 @@ def measure(job: Job) -> Values:
     install_peers()
     with chat_server(TOKEN_MS) as model_url, Servers() as servers:
         mock_pids = tree(os.getpid())[1:]
-
-        def measure_version(launcher: Sequence[str]) -> Values:
+        own: Values = {}
+        for prefix, launcher in launchers(job).items():
             ledger = servers.postgres().url
             with _worker(launcher, ledger, model_url):
-                return _read(job, (*launcher, _APP, ledger), (1, 20, 100), mock_pids)
-
-        own = with_earlier(job, measure_version)
+                values = _read(job, (*launcher, _APP, ledger), (1, 20, 100), mock_pids)
+            own |= {prefix + key: value for key, value in values.items()}
         with servers.database("bench_streams") as store, program(*_DBOS, store.url) as dbos_worker:
             dbos_worker("ready")
             dbos = _read(job, (*_DBOS, store.url), (1, 20), mock_pids)
