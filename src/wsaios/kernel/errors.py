@@ -248,7 +248,7 @@ class UnknownModel(CallerError, LookupError):
     """No model has this name."""
 
     def __init__(self, name: str, known: list[str], advice: str = "") -> None:
-        names = ", ".join(sorted(known, key=str.casefold))
+        names = ", ".join(sorted(known, key=str.casefold)) or "none"
         super().__init__(f"no model {name!r}; known models: {names}{advice and '; '}{advice}")
         self.name = name
         self.known = known
