@@ -156,7 +156,8 @@ def test_the_next_task_of_an_order_key_waits_for_the_undo_of_a_child():
     assert run_undos(rig) == ["child", "next"]
 
 
-@pytest.mark.parametrize("commits, rebuilds", [*((count, False) for count in range(1, 7)), (6, True)])
+@pytest.mark.parametrize("rebuilds", [False, True])
+@pytest.mark.parametrize("commits", range(1, 7))
 def test_the_next_task_of_an_order_key_waits_for_the_undo_of_work_that_a_child_has_left(commits, rebuilds):
     rig, *parent = after_a_step(order_key="seat")
     rig.step(WatchStep("leg", *parent, StepWait("leg", "call", "echo"), NewTask("echo", b"{}")))
@@ -172,8 +173,8 @@ def test_the_next_task_of_an_order_key_waits_for_the_undo_of_work_that_a_child_h
     for _ in range(commits - 1):
         rig.land(rig.launch())
     if rebuilds:
+        rig.told.clear()
         rig.rebuild()
-        rig.step()
     # As in the loop, the core gets the report together with the ledger's last answer.
     report = Reported(None, [Ended(*parent, Verdict.SUCCEEDED, result=b"1")])
     rig.core.take([report], rig.now_us, rig.told.pop() if rig.told else None)
