@@ -18,6 +18,10 @@ def test_an_unknown_name_is_refused_with_the_names_there_are() -> None:
     assert set(caught.value.known) == {MINILM, MULTILINGUAL, CLASSIFIER, MULTILINGUAL_CLASSIFIER}
 
 
+def test_the_message_says_so_if_there_are_no_models() -> None:
+    assert "known models: none; declare it" in str(UnknownModel("chat", [], "declare it"))
+
+
 def test_a_built_in_model_of_a_service_keeps_the_identity_that_its_stored_answers_have(tmp_path: Path) -> None:
     backend = BuiltInBackend(MINILM, ModelConfig(), tmp_path)
     stored = "93d55583ec4c572c8a2df2c035b9b600f72fdf9ceb65839be815cc8c7fde87f1"
