@@ -143,4 +143,16 @@ def play(history):
             patch.object(timers, "time", clock),
             patch.object(journal, "time", clock),
         ):
-            runner.run(history.play())
+            try:
+                runner.run(history.play())
+            finally:
+                runner.run(_stop_all(history))
+
+
+async def _stop_all(history):
+    """Leave no task pending. The runner cancels only once, and a cancelled wait starts another task."""
+    history.worker.die()
+    while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
