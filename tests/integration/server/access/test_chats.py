@@ -44,6 +44,18 @@ async def test_a_key_reaches_only_the_chats_of_its_tenant(service):
     assert await service.root.chat("obey", "T-1", tenant="a").read_file(turn, turn.files[0]) == PDF
 
 
+async def test_a_global_admin_who_names_no_tenant_reaches_only_the_chats_of_its_own(service):
+    await say(service.a.chat("obey", "T-1"), "Hi")
+    own = service.user("default", "admin").chat("obey", "T-1")
+    await say(own, "Hello")
+
+    await own.delete()
+
+    assert [chat.tenant for chat in await service.root.chats()] == ["a"]
+    (entry,) = await service.root.guard.audit_log()
+    assert (entry.action, entry.tenant) == ("delete chat", "default")
+
+
 async def test_a_viewer_lists_chats_but_reads_no_message_reply_or_call(service):
     task = await service.a.chat("obey", "T-1").send("look_up PRIVATE")
     await task.result()
@@ -69,7 +81,9 @@ async def test_the_audit_log_has_both_values_of_an_edited_approval(service):
     assert entry.target.endswith("edited amount: 400 -> 40")
 
 
-async def test_messages_count_as_stored_bytes_until_their_chat_is_deleted():
+async def test_messages_count_as_stored_bytes_until_their_chat_is_deleted(monkeypatch):
+    # Only the deletion, and not the passing of time, can lead to a new measurement.
+    monkeypatch.setattr("wsaios.server.access.meter._MAX_QUERY_SHARE", 1e-6)
     config = "[access.quotas.a]\nstored_bytes = 5000"
     async with started(URL, config, handlers=HANDLERS) as service:
         await say(service.a.chat("obey", "T-1"), "x" * 3000)

@@ -195,10 +195,11 @@ async def test_why_limits_and_policy_name_no_other_tenant(service):
 
 async def test_a_tenant_sees_only_the_limits_that_can_hold_its_work(service):
     subjects = ["handler:hold", "handler:wsaios.api", "key:a:db", "key:b:db", "key:hold", "tenant:*", "tenant:b"]
-    await service.root.limit(*(Limit(on, {"tasks": 1}) for on in subjects))
+    common = ["key:*", "lane:default"]
+    await service.root.limit(*(Limit(on, {"tasks": 1}) for on in [*subjects, *common]))
     for user, shared, own in (
-        (service.a, ["handler:hold", "tenant:*"], ["key:a:db"]),
-        (service.b, ["handler:hold"], ["key:b:db", "tenant:b"]),
+        (service.a, ["handler:hold", "tenant:*", *common], ["key:a:db"]),
+        (service.b, ["handler:hold", *common], ["key:b:db", "tenant:b"]),
     ):
         seen = {view.limit.on: view.is_shared for view in await user.limit()}
         assert seen == dict.fromkeys(shared, True) | dict.fromkeys(own, False)
