@@ -18,15 +18,16 @@ class IdClock:
 class SystemClock:
     """The system's wall clock, made monotonic.
 
-    After the system clock is set back, this clock runs at half speed until the system clock catches up.
+    After the system clock is set back, this clock runs at half speed until the system clock catches up. It does
+    the same between the ticks of Windows' coarse clock, so that successive steps have different times.
     """
 
     def __init__(self) -> None:
-        self._last = time.monotonic_ns(), time.time_ns()
+        self._last = time.perf_counter_ns(), time.time_ns()
 
     def now_us(self) -> int:
         """Return the current time in microseconds since the Unix epoch."""
-        monotonic = time.monotonic_ns()
+        monotonic = time.perf_counter_ns()
         wall = time.time_ns()
         last_monotonic, last_wall = self._last
         slow = last_wall + (monotonic - last_monotonic) // 2
@@ -39,5 +40,5 @@ class SystemClock:
         """Advance this clock to `at_us` if it is earlier, and return how far it was behind, in seconds."""
         behind_us = at_us - self.now_us()
         if behind_us > 0:
-            self._last = time.monotonic_ns(), at_us * 1000
+            self._last = time.perf_counter_ns(), at_us * 1000
         return max(0, behind_us) / 1e6

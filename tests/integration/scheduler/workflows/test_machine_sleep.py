@@ -18,6 +18,6 @@ async def test_work_that_became_due_during_a_sleep_starts_without_another_event(
         scheduler.add_handler("nightly", nightly)
         await scheduler.submit("nightly", delay_s=3000)
         await asyncio.sleep(0.1)  # until the scheduler is idle
-        later = SimpleNamespace(monotonic_ns=time.monotonic_ns, time_ns=lambda: time.time_ns() + 3600 * 10**9)
+        later = SimpleNamespace(perf_counter_ns=time.perf_counter_ns, time_ns=lambda: time.time_ns() + 3600 * 10**9)
         monkeypatch.setattr("wsaios.bootstrap.clock.time", later)
         assert await asyncio.wait_for(started.wait(), 30)
