@@ -73,6 +73,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     """One step of a durable function.
 
     Attributes:
+        started_us: When its function began it, by the call's `StepClock`. Steps are listed and replayed in this order.
         result: JSON. The results of ``call_many`` stay in the rows of its batch.
         child: The id of its task or batch.
         wake_us: The end of a sleep, or the timeout of a wait for an event.
@@ -94,6 +95,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         needs_key: As in `WaitView`.
         undo: For an open undo, the encoded `NewTask` to submit.
         undo_number: For an undo, its position among those of its task, in the order in which they were opened.
+        timeout_s: That of a wait for an event. Releases up to 0.15.0 only recorded `wake_us`.
     """
 
     name: str
@@ -123,6 +125,12 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
     needs_key: bool = False
     undo: bytes = b""
     undo_number: int = 0
+    timeout_s: float | None = None
+
+    def end(self, now_us: int) -> None:
+        """Record the end of a step that ran in its call. One that the call hasn't dated starts at the same time."""
+        self.started_us = min(self.started_us or now_us, now_us)
+        self.ended_us = now_us
 
     def to_ask_again(self) -> "StepRecord":
         """Return the record with which a call that has succeeded starts again, and gets a new answer."""
@@ -145,6 +153,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
         undos: The steps of the kind ``undo``, which are in neither `steps` nor `begun`.
         is_turn: The task is a turn of a chat.
         has_editable: One of these steps is an approval whose answer may edit arguments.
+        now_us: The scheduler's time. One of release 0.15.0 doesn't tell it, and dates the steps itself.
     """
 
     steps: list[StepRecord]
@@ -161,6 +170,7 @@ class StepPage(msgspec.Struct, frozen=True, array_like=True):
     undos: list[StepRecord] = []
     is_turn: bool = False
     has_editable: bool = False
+    now_us: int | None = None
 
 
 class StepWait(msgspec.Struct, frozen=True, array_like=True):
@@ -169,7 +179,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     Attributes:
         must_stream, omits_echo: As in `Attempt`.
         polls: The step is returned as it is, even if it has not ended.
-        follows_us: For an undo that a deploy has put before stored steps, the start of the step before it, or 0.
+        started_us: As in `StepRecord`. Without it, the step starts when the scheduler hears of it.
     """
 
     name: str
@@ -183,7 +193,7 @@ class StepWait(msgspec.Struct, frozen=True, array_like=True):
     polls: bool = False
     fingerprint: str = ""
     omits_echo: bool = False
-    follows_us: int | None = None
+    started_us: int | None = None
 
 
 class ModelWait(msgspec.Struct, frozen=True, array_like=True):
@@ -252,6 +262,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
         undoes: For the task of an undo, the id of the cancelled task.
         checked_fence: The fence of the last call that was stopped, and has shown no clean-up.
         chat: The name of the chat that it is a turn of.
+        step_started_us: For a child, the `StepWait.started_us` that it was submitted with.
     """
 
     recorded: bool = False
@@ -290,6 +301,7 @@ class Durable(msgspec.Struct, array_like=True, gc=False):
     undoes: int = 0
     checked_fence: int | None = None
     chat: str = ""
+    step_started_us: int | None = None
 
     def needs_closing(self, state: int) -> bool:
         """Return whether a function that ends in this state may leave children, waits or undos behind."""

@@ -62,7 +62,6 @@ class RememberedCall:
         self._attempt = attempts_of(context)[0]
         self._call = call
         self._function = function
-        self._began_s = 0.0
 
     def edit(self, edits: dict[str, Any]) -> None:
         """Take the arguments that an approver has changed, if any."""
@@ -134,7 +133,6 @@ class RememberedCall:
 
     def _beginning(self) -> NoteToolCall:
         """Return the request to begin. The order of its commit and that of a stop decides whether the tool runs."""
-        self._began_s = time.monotonic()
         return self._request("begun", None)
 
     def _failure(self, error: Exception) -> NoteToolCall:
@@ -149,7 +147,4 @@ class RememberedCall:
         data = _WRITER.write(result, "its result")
         kept = msgspec.Raw(data) if isinstance(data, bytes) else _NOT_KEPT
         call = replace(self._call, state=state, result=kept)
-        ran_us = 0 if step is None else round((time.monotonic() - self._began_s) * 1e6)
-        return NoteToolCall(
-            self._attempt.task, self._attempt.fence, self._name, msgspec.json.encode(call), step, ran_us
-        )
+        return NoteToolCall(self._attempt.task, self._attempt.fence, self._name, msgspec.json.encode(call), step)

@@ -1,6 +1,7 @@
 """However a turn ends, and whoever sends it, its chat records that and stays usable."""
 
 import threading
+from datetime import UTC, datetime
 
 import pytest
 
@@ -85,6 +86,19 @@ async def test_a_turn_that_times_out_in_a_tool_shows_that_tool(scheduler):
     await say(chat, "Next")
     assert lines_of(shop.histories[-1])[2].startswith("result: Cut off")
     assert "TimedOut" in (await chat.turns())[0].error
+
+
+@pytest.mark.parametrize("tool", ["ship", "ship_in_thread"])
+async def test_a_tool_that_outlasts_its_turn_keeps_its_start(scheduler, tool):
+    chat = scheduler.chat("obey", "T-1")
+    task = await chat.send(f"{tool} Oslo")
+    await eventually(lambda: shop.effects)
+    stopped_at = datetime.now(UTC)
+    await chat.stop()
+    shop.may_finish.set()
+    await say(chat, "Did you?")
+    [step] = [step for step in await task.steps() if step.result == "parcel 4711"]
+    assert step.started_at < stopped_at < step.ended_at
 
 
 async def test_a_result_that_is_too_large_is_recorded_as_an_effect(scheduler):

@@ -69,8 +69,7 @@ class Chats:
         table.commit.records += records.writing(key, call)
         if (step := event.step) is not None:
             # Neither a restart nor a replay may run a tool again whose result the chat has.
-            step.started_us = table.now_us - event.ran_us
-            step.ended_us = table.now_us
+            step.end(table.now_us)
             self._store.put_step(event.task, step_key(event.task, 0, step.name), step)
         table.reply(event.token, value=True)
 

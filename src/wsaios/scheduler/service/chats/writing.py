@@ -102,7 +102,6 @@ class ChatWriter:
             name=request.name,
             call=call,
             step=request.step,
-            ran_us=request.ran_us,
         )
         is_taken: bool | None = await self._post(event, 1, len(request.call))
         return is_taken
