@@ -5,6 +5,7 @@ import pytest
 from tests.unit.scheduler.core.waiting_function import Function
 from wsaios.kernel.functions.durable import STEPS, StepRecord, StepWait, encode_step, step_key
 from wsaios.kernel.ports.durable_events import ReadSteps, WatchStep, WriteStep
+from wsaios.kernel.ports.ledger import ById
 from wsaios.kernel.storage.record import RecordChange
 from wsaios.kernel.tasks.task import NewTask
 
@@ -44,6 +45,13 @@ def test_a_wait_that_is_undated_or_ahead_starts_when_it_arrives(function, kind, 
     if kind == "call":
         function.end()
     assert before_us <= function.replies["ask"].started_us <= after_us
+
+
+def test_an_undo_before_all_stored_steps_starts_with_its_task(function):
+    [task] = function.read(ById((function.task,))).tasks
+    undo = StepWait("refund", "undo", "echo", polls=True, started_us=1)
+    function.step(WatchStep("refund", function.task, function.fence, undo, NewTask("echo", b"{}")))
+    assert function.replies["refund"].started_us == task.body.accepted_us
 
 
 def test_a_wait_of_an_earlier_release_reports_its_timeout(function):
