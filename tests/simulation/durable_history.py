@@ -137,7 +137,7 @@ class DurableHistory(Rig):
 
 def play(history):
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
-        clock = SimpleNamespace(monotonic=runner.get_loop().time)
+        clock = SimpleNamespace(monotonic=runner.get_loop().time, perf_counter=runner.get_loop().time)
         with (
             patch.object(connection, "time", clock),
             patch.object(timers, "time", clock),

@@ -11,7 +11,8 @@ S = 1_000_000
 @pytest.fixture
 def machine(monkeypatch):
     at = SimpleNamespace(seconds=50)
-    monkeypatch.setattr("wsaios.engines.invoke.durable.step_clock.time", SimpleNamespace(monotonic=lambda: at.seconds))
+    clocks = SimpleNamespace(perf_counter=lambda: at.seconds)
+    monkeypatch.setattr("wsaios.engines.invoke.durable.step_clock.time", clocks)
     return at
 
 
@@ -32,7 +33,14 @@ def test_it_follows_a_scheduler_that_is_ahead_and_ignores_a_late_answer(machine,
     machine.seconds += 5
     clock.observe(told_s * S)
     machine.seconds += 2
-    assert clock.start_us() == expected_s * S
+    assert (expected_s - 0.01) * S < clock.start_us() <= expected_s * S
+
+
+def test_it_stays_behind_the_scheduler_on_a_machine_whose_clock_is_fast(machine):
+    clock = StepClock()
+    clock.observe(1000 * S)
+    machine.seconds += 3600 * 1.0005
+    assert 4596 * S < clock.start_us() < 4600 * S
 
 
 @pytest.mark.parametrize("dated_us, started_us", [(0, 10), (4, 4), (12, 10)])

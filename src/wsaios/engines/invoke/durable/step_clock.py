@@ -1,6 +1,10 @@
 """Date the steps of a call, so that their starts are in the order in which the function began them."""
 
 import time
+from typing import Final
+
+# NTP lets the clock of each machine run up to 0.05 % too fast or too slow.
+_SPEED: Final = 0.999
 
 
 class StepClock:
@@ -8,6 +12,9 @@ class StepClock:
 
     The scheduler can't date a step itself. It hears of most only when they have ended, and the delays of those
     messages vary by more than the time between two parallel steps.
+
+    It runs a little slow, to stay behind the scheduler's. The scheduler moves a start that lies in its future back to
+    the present, which could change the order.
     """
 
     def __init__(self) -> None:
@@ -16,7 +23,7 @@ class StepClock:
 
     def observe(self, scheduler_us: int) -> None:
         """Note a time that the scheduler's clock has passed. All further starts are later."""
-        offset_us = scheduler_us - _monotonic_us()
+        offset_us = scheduler_us - _counter_us()
         if self._offset_us is None or offset_us > self._offset_us:
             self._offset_us = offset_us
         self._last_us = max(self._last_us, scheduler_us)
@@ -25,9 +32,9 @@ class StepClock:
         """Return the start of a step that begins now, or None if the scheduler hasn't told its time."""
         if self._offset_us is None:
             return None
-        self._last_us = max(self._last_us + 1, _monotonic_us() + self._offset_us)
+        self._last_us = max(self._last_us + 1, _counter_us() + self._offset_us)
         return self._last_us
 
 
-def _monotonic_us() -> int:
-    return int(time.monotonic() * 1e6)
+def _counter_us() -> int:
+    return int(time.perf_counter() * _SPEED * 1e6)
