@@ -3,8 +3,6 @@
 Usage: ask.py FUNCTIONS.csv EMBEDDINGS.jsonl [QUESTION ...]
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import sys

@@ -3,8 +3,6 @@
 Usage, from the repository's root: python -m demo.cluster [--rows N]
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import csv

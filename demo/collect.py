@@ -1,7 +1,5 @@
 """Write the public functions, classes and methods of this Python's standard library to a CSV file: name,text."""
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import csv
@@ -114,7 +112,7 @@ def _walk(name: str) -> Iterator[tuple[str, ModuleType]]:
     try:
         with warnings.catch_warnings(action="ignore"), contextlib.redirect_stdout(io.StringIO()):
             module = importlib.import_module(name)
-    except (Exception, SystemExit):  # noqa: BLE001  # skip any module that cannot be imported here
+    except Exception, SystemExit:  # noqa: BLE001  # skip any module that cannot be imported here
         return
     yield name, module
     for part in sorted(info.name for info in pkgutil.iter_modules(getattr(module, "__path__", ()))):

@@ -3,8 +3,6 @@
 A second run reuses the finished batches. A run that was killed resumes where it stopped.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import platform

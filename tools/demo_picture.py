@@ -6,8 +6,6 @@ as the demo.
 Usage: ``python -m tools.demo_picture``
 """
 
-from __future__ import annotations
-
 import fcntl
 import io
 import os

@@ -8,8 +8,6 @@ first.
 Usage: ``python -m tools.pins [--write]``
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import tomllib

@@ -3,8 +3,6 @@
 Usage: ``python -m tools.reference [--check]``
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import re

@@ -80,7 +80,7 @@ def equal_candidates(seed: int, labels: int, rows: int = 2000) -> tuple[int | No
         is_right = kind < EASY or (kind < EASY + CONTESTED and rng.getrandbits(1))
         return str(label if is_right else (label + rng.randrange(1, labels)) % labels)
 
-    return recommend(list(map(str, truth)), [list(map(answer, truth, kinds)) for _ in range(2)])
+    return recommend(list(map(str, truth)), [list(map(answer, truth, kinds, strict=True)) for _ in range(2)])
 
 
 def print_label_runs(seeds: range) -> None:

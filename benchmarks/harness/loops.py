@@ -2,11 +2,9 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import uvloop
-
-T = TypeVar("T")
 
 FACTORIES: dict[str, Callable[[], asyncio.AbstractEventLoop]] = {
     "asyncio": asyncio.new_event_loop,
@@ -14,7 +12,7 @@ FACTORIES: dict[str, Callable[[], asyncio.AbstractEventLoop]] = {
 }
 
 
-def run(main: Coroutine[Any, Any, T], loop: str) -> T:
+def run[T](main: Coroutine[Any, Any, T], loop: str) -> T:
     """Run a coroutine to completion on the named event loop."""
     with asyncio.Runner(loop_factory=FACTORIES[loop]) as runner:
         return runner.run(main)

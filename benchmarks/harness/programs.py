@@ -11,7 +11,7 @@ from benchmarks.harness.processes import BenchmarkFailed
 class Program:
     """A running program that calls `peers.protocol.time_cases`."""
 
-    def __init__(self, process: "subprocess.Popen[str]", name: str) -> None:
+    def __init__(self, process: subprocess.Popen[str], name: str) -> None:
         self._process = process
         self._name = name
         self.pid = process.pid

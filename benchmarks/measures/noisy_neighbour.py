@@ -130,7 +130,7 @@ def _tenant_b(address: str, key: str, server_pid: int, calls_per_s: int, parent:
             else:
                 url = (await ask(http, "/api/v1/batches", _BATCH))["url"]
                 succeeded = (await ask(http, f"{url}?wait=60"))["ended"] == {"succeeded": 3}
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             succeeded = False
         calls.append((due_s, time.monotonic() - due_s, succeeded))
 
@@ -158,6 +158,6 @@ def _memory_bytes(server: psutil.Process) -> int:
     for children in Path(f"/proc/{server.pid}/task").glob("*/children"):
         try:
             size_bytes += sum(psutil.Process(int(pid)).memory_info().rss for pid in children.read_text().split())
-        except (OSError, psutil.Error):
+        except OSError, psutil.Error:
             continue
     return size_bytes

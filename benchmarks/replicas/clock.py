@@ -55,7 +55,7 @@ def _cpu_ns_if_asleep(pid: int) -> int | None:
             if b") S " not in _read(f"{thread.path}/stat"):
                 return None
             total_ns += int(_read(f"{thread.path}/schedstat").split()[0])
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return None
     return total_ns
 

@@ -61,7 +61,7 @@ class Load:
         """Return whether the configured duration has elapsed and every kind of work has finished at least once."""
         return len(self.ended) == len(KINDS) and time.monotonic() - self.begun_s >= self.config.seconds
 
-    async def repeat(self, kind: str, period_s: float, act: Callable[["Load", int], Awaitable[int]]) -> None:
+    async def repeat(self, kind: str, period_s: float, act: Callable[[Load, int], Awaitable[int]]) -> None:
         """Repeat one kind of work until the run ends."""
         number = 0
         while not self.expired():

@@ -80,7 +80,7 @@ async def follow_reply(task_id: str) -> StreamingResponse:
     """Send a reply as Server-Sent Events. A real app must check here that the task belongs to the user."""
     try:
         await client.status(task_id)
-    except (errors.UnknownTask, errors.InvalidInput):
+    except errors.UnknownTask, errors.InvalidInput:
         raise HTTPException(404, "no such reply") from None
 
     async def events() -> AsyncIterator[bytes]:

@@ -33,7 +33,7 @@ def unpack(commit, folder):
     command = ["git", "archive", "--format=zip", commit, "src"]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         return False
     with zipfile.ZipFile(io.BytesIO(archive.stdout)) as files:
         files.extractall(folder)

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -18,10 +18,8 @@ from wsaios.kernel.workflows.run import Run, RunState, StepRow, StepState, Store
 FACT_LOG_KEPT: Final = 64
 _SLOT: Final = 1023 << 12
 
-S = TypeVar("S", bound=msgspec.Struct)
 
-
-def clone(row: S) -> S:
+def clone[S: msgspec.Struct](row: S) -> S:
     """Return a deep copy, as if the row had been written to disk and read back."""
     return msgspec.json.decode(msgspec.json.encode(row), type=type(row))
 

@@ -120,7 +120,7 @@ def own_server_problems(name, folder, url):
         for check in _CHECKS[name]:
             try:
                 check(checks)
-            except (AssertionError, LookupError, TimeoutError, httpx.HTTPError):
+            except AssertionError, LookupError, TimeoutError, httpx.HTTPError:
                 problems.append(f"{check.__name__} fails:\n{traceback.format_exc()}")
     print(f"  reranking and corrections: {len(_CHECKS[name]) - len(problems)} of {len(_CHECKS[name])} pass", flush=True)
     return problems

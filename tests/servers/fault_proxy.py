@@ -7,9 +7,8 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
-T = TypeVar("T")
 _CHUNK: Final = 1 << 14
 _AHEAD: Final = 8
 _RESET: Final = struct.pack("ii", 1, 0)
@@ -86,7 +85,7 @@ class FaultProxy:
         """The round trips so far, on all connections."""
         return self.round_trips_by_first_message.total()
 
-    def _call(self, work: Coroutine[Any, Any, T]) -> T:
+    def _call[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(30.0)
 
     async def _listen(self) -> None:

@@ -1,7 +1,6 @@
 """Two ledgers side by side: what the simulated one says, the real one must say too."""
 
 from collections.abc import Collection
-from typing import TypeVar
 
 import msgspec
 
@@ -12,8 +11,6 @@ from wsaios.kernel.ports.failpoints import FAMILIES
 from wsaios.kernel.ports.ledger import Commit, Committed, RecoveryState
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.ledger.sqlite import SqliteLedger
-
-T = TypeVar("T")
 
 
 class TwinLedger(SimLedger):
@@ -62,7 +59,7 @@ class TwinLedger(SimLedger):
         require(not faults, Check.TWINS, "the real ledger finds {}", faults)
 
 
-def _same(mine: T, theirs: T, what: str) -> T:
+def _same[T](mine: T, theirs: T, what: str) -> T:
     said, heard = (msgspec.json.decode(msgspec.json.encode(each)) for each in (mine, theirs))
     require(said == heard, Check.TWINS, "{}: {} and {}", what, said, heard)
     return mine

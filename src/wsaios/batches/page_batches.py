@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -32,7 +32,6 @@ from wsaios.scheduler.requests import BatchStatusOf
 from wsaios.tables.documents.document import Document
 from wsaios.tables.files.scanned_pages import Recognise, ScannedPage, pictures_of
 
-T = TypeVar("T")
 _PICTURE: Final = "picture"
 PAGE_REQUEST: Final = BatchRequest(
     source="", out="", model=OCR_MODEL, prompt="Recognise this page.", attach=(_PICTURE,), keep_going=True
@@ -77,7 +76,7 @@ class PageBatches:
                 texts += await self._run(pictures, _PageProgress(self._display, len(texts)))
         return texts
 
-    async def plan_with_ocr(self, plan: Callable[[Recognise], T]) -> T:
+    async def plan_with_ocr[T](self, plan: Callable[[Recognise], T]) -> T:
         """Call a planner in a thread, and recognise its pages on this event loop. Cancelling this stops them."""
         loop = asyncio.get_running_loop()
         tasks: list[asyncio.Task[list[tuple[str, Document]]]] = []

@@ -3,15 +3,13 @@
 import os
 import ssl
 from collections.abc import Callable, Iterable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from wsaios.bootstrap.log import StderrLog
 from wsaios.kernel.errors import InvalidInput
 
-T = TypeVar("T")
 
-
-class Certificates(Generic[T]):
+class Certificates[T]:
     """Holds what `load` makes of some PEM files. An entry of `files` that is None or empty is ignored.
 
     `load` raises `OSError` or `InvalidInput` if the files cannot be used. Only the constructor passes that on.

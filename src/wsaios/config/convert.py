@@ -5,13 +5,12 @@ import json
 import re
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar, get_args, get_origin
+from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 
-T = TypeVar("T", bound=msgspec.Struct)
 Parser = Callable[[str, object], Any]
 """Validates and converts the table at a path."""
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -52,7 +51,7 @@ def check_variable(path: str, name: str | None, value: str = "its value", value_
         raise InvalidInput(path, f"must be the name of an environment variable, not {value}")
 
 
-def convert(path: str, table: object, kind: type[T], **parsers: Parser) -> T:
+def convert[T: msgspec.Struct](path: str, table: object, kind: type[T], **parsers: Parser) -> T:
     """Convert the table at `path` to a `kind`, and the tables in it to the structs of their fields.
 
     A field may hold one struct, or a dict or tuple of them. A parser converts each table of the field that it names.

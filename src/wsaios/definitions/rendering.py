@@ -214,7 +214,7 @@ def _stored_arguments(row: Mapping[str, Any]) -> dict[str, Any]:
     try:
         given = msgspec.convert(row[ARGUMENTS], _Arguments)
         return {name: row[column] for name, column in given.columns.items()} | given.values
-    except (msgspec.ValidationError, KeyError):
+    except msgspec.ValidationError, KeyError:
         raise InvalidInput(ARGUMENTS, "this name is reserved; rename the column") from None
 
 

@@ -110,5 +110,5 @@ def _is_equal(left: object, right: object) -> bool:
     if isinstance(left, dict) and isinstance(right, dict):
         return left.keys() == right.keys() and all(_is_equal(left[key], right[key]) for key in left)
     if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(_is_equal, left, right))
+        return len(left) == len(right) and all(map(_is_equal, left, right, strict=True))
     return left == right and isinstance(left, bool) == isinstance(right, bool)

@@ -31,7 +31,7 @@ class Template(msgspec.Struct, frozen=True):
     columns: tuple[str, ...]
 
     @classmethod
-    def parse(cls, text: str, option: str, *, allow_constant: bool = False) -> "Template":
+    def parse(cls, text: str, option: str, *, allow_constant: bool = False) -> Template:
         """Parse a template. Between a pair of braces is a column name or a path; there are no format options.
 
         Raises:

@@ -107,7 +107,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]  # the base class is chose
         client = self._client()
         try:
             status = client.status(task_id)
-        except (UnknownTask, InvalidInput):
+        except UnknownTask, InvalidInput:
             raise exceptions.TaskResultDoesNotExist(result_id) from None
         if status.handler not in {HANDLER, ASYNC_HANDLER}:
             raise exceptions.TaskResultDoesNotExist(result_id)

@@ -4,7 +4,6 @@ import builtins
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import lru_cache
-from inspect import signature
 from pkgutil import resolve_name
 from typing import Any, Final
 
@@ -14,6 +13,7 @@ from django.utils import timezone
 
 from wsaios.django.task import Task
 from wsaios.django.tasks_api import InvalidTask, base
+from wsaios.engines.invoke.signatures.annotations import signature_of
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.reports.views import Status, Transition
 from wsaios.kernel.tasks.task import Failure
@@ -25,7 +25,7 @@ _STATUSES: Final = {"running": "RUNNING", "succeeded": "SUCCESSFUL"} | dict.from
     ("failed", "cancelled", "expired", "lost"), "FAILED"
 )
 _CLASS_PATHS: Final = {"GiveUp": "wsaios.GiveUp", "TimedOut": "builtins.TimeoutError"}
-_signature: Final = lru_cache(maxsize=1024)(signature)
+_signature: Final = lru_cache(maxsize=1024)(signature_of)
 
 
 class Call(msgspec.Struct, frozen=True):
@@ -92,7 +92,7 @@ def positional_names(task: Any, count: int) -> list[str]:
     """Return the parameter names of a task's first `count` positional arguments. Those in ``*args`` have none."""
     try:
         parameters = _signature(task.func).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return []
     names = [parameter.name for parameter in parameters if parameter.kind < parameter.VAR_POSITIONAL]
     first = 1 if task.takes_context else 0

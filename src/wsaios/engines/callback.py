@@ -44,7 +44,7 @@ def keys_of(secrets: str) -> tuple[bytes, ...]:
     for index, secret in enumerate(secrets.split(), start=1):
         try:
             key = b64decode(secret.removeprefix(_PREFIX), validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             key = b""
         if not secret.startswith(_PREFIX) or not _KEY_BYTES[0] <= len(key) <= _KEY_BYTES[1]:
             reason = f"secret {index} is not {_PREFIX} followed by {_KEY_BYTES[0]} to {_KEY_BYTES[1]} bytes in base64"

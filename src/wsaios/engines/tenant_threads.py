@@ -5,12 +5,11 @@ from collections.abc import Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import cache, partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
-T = TypeVar("T")
 _THREADS: Final = 32
-_LOCKS: Final["WeakValueDictionary[Hashable, asyncio.Lock]"] = WeakValueDictionary()
+_LOCKS: Final[WeakValueDictionary[Hashable, asyncio.Lock]] = WeakValueDictionary()
 
 
 def turn(*key: Hashable) -> asyncio.Lock:
@@ -18,7 +17,7 @@ def turn(*key: Hashable) -> asyncio.Lock:
     return _LOCKS.setdefault((asyncio.get_running_loop(), *key), asyncio.Lock())
 
 
-async def in_turn(key: Hashable, work: Callable[..., T], *arguments: Any) -> T:
+async def in_turn[T](key: Hashable, work: Callable[..., T], *arguments: Any) -> T:
     """Call `work` in a thread, after the earlier work with the same key. Other keys do not wait for that work."""
     async with turn("thread", key):
         call = partial(copy_context().run, work, *arguments)

@@ -1,7 +1,5 @@
 """The catalog of built-in models, looked up by name."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

@@ -81,7 +81,7 @@ class LabelSet:
     def _texts_to_read(self, texts: Sequence[str]) -> dict[int, str] | None:
         return dict(enumerate(texts)) if self.reads_words else None
 
-    def _fitted_classifier(self, vectors: Sequence[Vector]) -> "Classifier":
+    def _fitted_classifier(self, vectors: Sequence[Vector]) -> Classifier:
         try:
             from wsaios.scheduler.service.learning.classifier import Classifier  # noqa: PLC0415  # an optional extra
         except ModuleNotFoundError as error:

@@ -71,9 +71,7 @@ def published_price(base_url: str, model: str, underlying_model: str | None = No
     return PriceList(periods, USD, f"genai-prices {__version__} for {provider.name}'s {info.id}")
 
 
-def _find_model(
-    provider: "Provider", providers: "list[Provider]", model: str, underlying_model: str
-) -> "ModelInfo | None":
+def _find_model(provider: Provider, providers: list[Provider], model: str, underlying_model: str) -> ModelInfo | None:
     """Find the entry of `underlying_model`, under any form of its name that this provider has."""
     # What a name adds to the same model, such as ``global.`` or ``:free``, may decide the price.
     name_affects_price = plain_name(model) != model.lower() and undated_name(model) == undated_name(underlying_model)
@@ -95,7 +93,7 @@ def _is_at(pattern: str, origin: str, path: str) -> bool:
     return match is not None and "." not in origin[match.end() :]
 
 
-def _tiers(provider: "Provider", info: "ModelInfo") -> list[Any]:
+def _tiers(provider: Provider, info: ModelInfo) -> list[Any]:
     """Return the price variants that apply. A reseller of the model has none, but Azure has OpenAI's flex tier."""
     variants = info.price_variants or []
     if any(info is listed for listed in provider.models):
@@ -116,7 +114,7 @@ def _halved(rates: Rates) -> Rates:
     return replace(rates, **{kind: getattr(rates, kind) / 2 for kind in kinds})
 
 
-def _periods(info: "ModelInfo", variants: list[Any]) -> tuple[PricePeriod, ...]:
+def _periods(info: ModelInfo, variants: list[Any]) -> tuple[PricePeriod, ...]:
     """Ask for the prices of the model and its variants at each moment from today on at which they may change."""
     conditional = info.prices if isinstance(info.prices, list) else []
     constraints: list[Any] = [price.constraint for price in conditional] + [variant.constraint for variant in variants]
@@ -149,7 +147,7 @@ def _utc(at: time, day: date) -> time:
     return datetime.combine(day, at, at.tzinfo or UTC).astimezone(UTC).time()
 
 
-def _rates(prices: "ModelPrice") -> tuple[Rates, ...]:
+def _rates(prices: ModelPrice) -> tuple[Rates, ...]:
     """Return the rates for each length of input; none for a model that is billed by something other than tokens."""
     given = {key: value for key, value in vars(prices).items() if value is not None and not key.startswith("_")}
     if given and "input_mtok" not in given:

@@ -85,7 +85,7 @@ def names_built_in(model: str, base_url: str | None) -> bool:
     if base_url and may_be_on_server(model):
         try:
             minilm_folder(model)
-        except (MissingExtra, ModelUnavailable):
+        except MissingExtra, ModelUnavailable:
             return False
     return model in BUILT_IN
 

@@ -37,8 +37,6 @@ WsaiosError
 └── Fenced                 another scheduler has taken over the ledger; this one stops leading
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

@@ -50,10 +50,10 @@ class Message(str):
         message.parts = flat
         return message
 
-    def __add__(self, other: str) -> "Message":
+    def __add__(self, other: str) -> Message:
         return Message(self, other)
 
-    def __radd__(self, other: str) -> "Message":
+    def __radd__(self, other: str) -> Message:
         return Message(other, self)
 
 

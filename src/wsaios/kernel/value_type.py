@@ -23,13 +23,13 @@ class ValueType(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     kind: str
-    fields: dict[str, "ValueType"] = {}
-    items: "ValueType | None" = None
+    fields: dict[str, ValueType] = {}
+    items: ValueType | None = None
     is_labels: bool = False
     is_decimal: bool = False
     from_fields: bool = False
 
-    def nested(self, path: "FieldPath" = ()) -> Iterator[tuple["FieldPath", "ValueType"]]:
+    def nested(self, path: FieldPath = ()) -> Iterator[tuple[FieldPath, ValueType]]:
         """Yield the path and the type of each field, and after an object those of its own fields."""
         for name, field in self.fields.items():
             yield (*path, name), field

@@ -87,7 +87,7 @@ def _plain(value: object) -> object:
     """Return a value that is valid in JSON. NaN, cycles and keys that are not strings are not."""
     try:
         json.dumps(value, default=repr, allow_nan=False)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return _described(value)
     return value
 

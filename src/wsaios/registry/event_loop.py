@@ -17,7 +17,7 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
         for stream in range(3):
             os.fstat(stream)
         import uvloop  # noqa: PLC0415  # optional, and slow to import
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return sockets.LOOP_FACTORY
     factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
     return factory

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from wsaios.inference.serving.handler import ServedModel
 
 
-def connect_provider_batches(wiring: Wiring, handlers: Handlers, models: "Mapping[str, ServedModel]") -> None:
+def connect_provider_batches(wiring: Wiring, handlers: Handlers, models: Mapping[str, ServedModel]) -> None:
     """Let the loop create its runner when a batch needs one. Without models, that can only cancel jobs."""
 
     def create() -> JobRunner:

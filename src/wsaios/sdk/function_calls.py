@@ -2,10 +2,11 @@
 
 import inspect
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, Unpack, cast, overload
+from typing import Any, Concatenate, Final, Unpack, cast, overload
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.handlers import Handler
+from wsaios.engines.invoke.signatures.annotations import signature_of
 from wsaios.engines.invoke.signatures.registered import (
     Registered,
     add_registration,
@@ -18,8 +19,6 @@ from wsaios.engines.invoke.unawaited import watch
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.option_types import SubmitOptions
 
-P = ParamSpec("P")
-R = TypeVar("R")
 HANDLER_DEFAULTS: Final = "_handler_defaults"
 """The option through which a client's `enqueue` passes `Registered.defaults` to its `submit`."""
 _LOST_WITHOUT_SCHEDULER: Final = {"priority": int, "delay_s": float}
@@ -43,16 +42,18 @@ def remember(handler: Handler, options: Mapping[str, Any]) -> None:
     add_registration(handler.function, registered_as(handler)._replace(defaults=defaults))
 
 
-class FunctionCalls(Generic[R]):
+class FunctionCalls[R]:
     """Provides `enqueue` and `with_options` for a class whose `submit` returns `R`."""
 
     _watched_as = "client"
 
     @overload
-    def enqueue(self, function: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    def enqueue[**P](
+        self, function: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R: ...
 
     @overload
-    def enqueue(self, function: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
+    def enqueue[**P](self, function: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
     def enqueue(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> R:
         """Submit one task that calls a registered function with these arguments. Await it if you would await `submit`.
@@ -78,7 +79,7 @@ class FunctionCalls(Generic[R]):
         watch(coroutine, self._watched_as, "enqueue")
         return cast("R", coroutine)
 
-    def with_options(self, **options: Unpack[SubmitOptions]) -> "FunctionCalls[R]":
+    def with_options(self, **options: Unpack[SubmitOptions]) -> FunctionCalls[R]:
         """Return an object whose `enqueue` submits with these options, which are those of `submit`.
 
         For example: ``scheduler.with_options(priority=10).enqueue(send_mail, to="ada@example.org")``.
@@ -102,7 +103,7 @@ class FunctionCalls(Generic[R]):
         return handler
 
 
-class _WithOptions(FunctionCalls[R]):
+class _WithOptions[R](FunctionCalls[R]):
     """Adds options to the tasks that another object submits."""
 
     def __init__(self, inner: FunctionCalls[R], options: Mapping[str, Any]) -> None:
@@ -128,9 +129,9 @@ def _by_name(
 ) -> dict[str, object]:
     """Return the arguments of a call by parameter name, without the defaults."""
     try:
-        signature = inspect.signature(function)
-    except (ValueError, TypeError):  # some functions that are written in C have none
-        signature = inspect.signature(lambda **_: None)
+        signature = signature_of(function)
+    except ValueError, TypeError:  # some functions that are written in C have none
+        signature = signature_of(lambda **_: None)
     if handler.context is not None:
         parameters = [parameter for parameter in signature.parameters.values() if parameter.name != handler.context]
         signature = signature.replace(parameters=parameters)

@@ -51,5 +51,5 @@ def user() -> str:
     """Return the current user's name, or the uid if it has no name, as in many containers."""
     try:
         return getpass.getuser()
-    except (ImportError, KeyError, OSError):  # the first two: before Python 3.13
+    except OSError:
         return f"uid {processes.user_id()}"

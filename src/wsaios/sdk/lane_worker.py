@@ -40,7 +40,7 @@ from wsaios.registry.builtin_handlers import BuiltinHandlers
 from wsaios.registry.handler_info import describe
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.requests import A, Request
+from wsaios.scheduler.requests import Request
 from wsaios.sdk.client.call_transport import ask_leader
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.reload.worker import WorkerConfig
@@ -98,7 +98,7 @@ class WorkerProgram:
         app: WorkerApp | None = None,
         hosted: tuple[str, WorkerTransport] | None = None,
         *,
-        watchdog: "Watchdog | None" = None,
+        watchdog: Watchdog | None = None,
     ) -> None:
         config = read_config(path, folder)
         self.lane, lane = lane_of(config, options.lane)
@@ -286,7 +286,7 @@ class WorkerProgram:
         return Load(*self._machine.cpu_and_memory(), gpu, loaded)
 
 
-def start_watchdog() -> AbstractContextManager["Watchdog | None"]:
+def start_watchdog() -> AbstractContextManager[Watchdog | None]:
     """Fork a worker's watchdog. Call it before any thread starts, and before the user's code is imported."""
     try:
         from wsaios.engines.celery.watchdog import Watchdog  # noqa: PLC0415  # needs an extra
@@ -296,7 +296,7 @@ def start_watchdog() -> AbstractContextManager["Watchdog | None"]:
     return Watchdog(StderrLog().error)
 
 
-async def _ask_for_cache(request: Request[A]) -> A:
+async def _ask_for_cache[A](request: Request[A]) -> A:
     """Send a request of a model's cache. A model's call goes on without the cache while the scheduler is away."""
     try:
         async with asyncio.timeout(_CACHE_TIMEOUT_S):

@@ -6,7 +6,7 @@ from typing import TypedDict
 
 from wsaios.definitions.calls import period_us
 from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.reports.search_page import SearchPage, View
+from wsaios.kernel.reports.search_page import Searchable, SearchPage
 from wsaios.kernel.states import state_by_name
 from wsaios.scheduler import requests
 from wsaios.sdk.identifiers import number_of
@@ -50,7 +50,9 @@ def task_listing(
     )
 
 
-async def all_matches(search: Callable[[str | None, int], Awaitable[SearchPage[View]]], limit: int) -> list[View]:
+async def all_matches[View: Searchable](
+    search: Callable[[str | None, int], Awaitable[SearchPage[View]]], limit: int
+) -> list[View]:
     """Call ``search(cursor, limit)``, at first without a cursor, until it has `limit` matches or reaches the end."""
     page = await search(None, limit)
     matches = list(page.items)

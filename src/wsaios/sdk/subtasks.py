@@ -88,7 +88,7 @@ class Subtasks:
             return
         try:
             size_bytes = len(msgspec.json.encode(data, enc_hook=str))
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             # The submission itself says what is wrong with it.
             return
         quotas.take(tenant, 0, size_bytes)

@@ -6,7 +6,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import date, datetime
-from typing import Any, Final, Protocol, TypeVar, Unpack
+from typing import Any, Final, Protocol, Unpack
 
 from wsaios.bootstrap.trigger_parsers import TRIGGER_PARSERS
 from wsaios.definitions.calls import check_integer
@@ -21,14 +21,13 @@ from wsaios.kernel.reports.views import moment
 from wsaios.kernel.workflows.trigger import OnCron, OnTime, TriggerSpec, TriggerVerb, TriggerView
 from wsaios.scheduler import requests
 
-F = TypeVar("F", bound=Callable[..., Any])
 MAX_TIMES: Final = 1000
 
 
 class AskTriggers(Protocol):
     """A callable that sends a trigger request to the scheduler."""
 
-    def __call__(self, question: requests.Request[requests.A], /) -> Awaitable[requests.A]:
+    def __call__[A](self, question: requests.Request[A], /) -> Awaitable[A]:
         """Send a request and return its answer."""
 
 
@@ -211,7 +210,7 @@ class Declarations:
     """The triggers that a program declares in code. They are stored again whenever it acquires the ledger."""
 
     def __init__(
-        self, post: Callable[[TriggerSpec], "asyncio.Future[Any]"], failed: Callable[[str, BaseException], None]
+        self, post: Callable[[TriggerSpec], asyncio.Future[Any]], failed: Callable[[str, BaseException], None]
     ) -> None:
         """Use `post` to send a trigger to the core, and `failed` to report one that could not be stored."""
         self._post = post
@@ -250,7 +249,7 @@ class Declarations:
         """Stop sending triggers, because the core has stopped."""
         self._live = False
 
-    def _send(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
+    def _send(self, spec: TriggerSpec) -> asyncio.Future[Any]:
         sent = self._post(spec)
         sent.add_done_callback(lambda done: self._on_sent(spec, done))
         return sent

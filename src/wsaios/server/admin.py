@@ -3,7 +3,6 @@
 import asyncio
 import getpass
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.tasks.task import DEFAULT_TENANT
@@ -14,10 +13,8 @@ from wsaios.sdk.embedded.responder import SchedulerResponder
 from wsaios.server.access.identity import Identity, Role
 from wsaios.system import processes
 
-T = TypeVar("T")
 
-
-def on_ledger(ledger: str | None, operation: Callable[[Responder], Awaitable[T]]) -> T:
+def on_ledger[T](ledger: str | None, operation: Callable[[Responder], Awaitable[T]]) -> T:
     """Connect to the ledger, and return the result of an operation on it."""
     if is_service(ledger_url(ledger)):
         raise InvalidInput("ledger", "this needs the ledger itself; a service has /api/v1/keys and /api/v1/audit")
@@ -33,6 +30,6 @@ def local_user() -> Identity:
     """Return this process's user as the audit log names it. Anyone who can open the ledger may do anything."""
     try:
         name = getpass.getuser()
-    except (ImportError, KeyError, OSError):
+    except ImportError, KeyError, OSError:
         name = processes.user_id()
     return Identity(f"local:{name}", DEFAULT_TENANT, Role.ADMIN)

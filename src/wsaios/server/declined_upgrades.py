@@ -15,7 +15,7 @@ _BODY_HEADERS: Final = (b"content-length", b"transfer-encoding")
 class _Parser(httptools.HttpRequestParser):
     """Hands the data to its protocol's `parse`, which uvicorn has no other place to call."""
 
-    def __init__(self, protocol: "UpgradeDecliningProtocol") -> None:
+    def __init__(self, protocol: UpgradeDecliningProtocol) -> None:
         super().__init__(protocol)
         self._protocol = protocol
         # As uvicorn sets for its own parser: a request with `Connection: close` is answered, whatever follows it.

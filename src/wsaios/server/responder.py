@@ -13,7 +13,6 @@ from wsaios.kernel.tasks.task import Batch as BatchRow
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.streams import CompletionStream
 from wsaios.scheduler.requests import (
-    A,
     BatchAbort,
     BatchFind,
     BatchOpen,
@@ -48,7 +47,7 @@ class GatewayResponder:
         self._streams: dict[int, CompletionStream] = {}
         self._handles = count(_FIRST_FORWARDED)
 
-    async def ask(self, request: Request[A]) -> A:
+    async def ask[A](self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error."""
         standby = self._scheduler.standby
         answer: Any
@@ -83,7 +82,7 @@ class GatewayResponder:
         self._streams[handle] = CompletionStream(self._finished(request.ranges))
         return handle
 
-    async def _finished(self, ranges: Ranges) -> AsyncGenerator[tuple[int, int], None]:
+    async def _finished(self, ranges: Ranges) -> AsyncGenerator[tuple[int, int]]:
         """Yield each task as it finishes, with 0 for its state, which clients do not read."""
         tasks = Batch(self._scheduler, BatchRow(0, 0, "", "", 0, ranges=ranges))
         async for task in self._scheduler.as_completed(tasks):

@@ -96,5 +96,5 @@ def _expanded_size(content: Content) -> int:
         try:
             with zipfile.ZipFile(stream) as archive:
                 return max(size_bytes, sum(member.file_size for member in archive.infolist()))
-        except (zipfile.BadZipFile, ValueError, NotImplementedError):
+        except zipfile.BadZipFile, ValueError, NotImplementedError:
             return size_bytes

@@ -254,7 +254,7 @@ class ReplayEngine:
             else:
                 call.turn += 1
                 del self._calls[call.ref]
-                reports.extend(map(_end, call.attempts, call.retry_after_us))
+                reports.extend(map(_end, call.attempts, call.retry_after_us, strict=True))
         return reports
 
     def _start_turn(self, call: ReplayCall, quantum_us: int | None) -> None:

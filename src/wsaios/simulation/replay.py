@@ -72,11 +72,11 @@ class ReplayResult(msgspec.Struct):
         yields: how many times a call had to wait before it could resume.
     """
 
-    start_us: "array[int]"
-    end_us: "array[int]"
-    order: "array[int]"
-    turns: "array[int]"
-    over_us: "array[int]"
+    start_us: array[int]
+    end_us: array[int]
+    order: array[int]
+    turns: array[int]
+    over_us: array[int]
     yields: int
 
 

@@ -148,7 +148,7 @@ def span_us(text: object, source: str, where: str) -> int:
     """
     try:
         value = float(text)  # type: ignore[arg-type]  # TypeError is handled below
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         value = math.nan
     if not 0 <= value <= LONGEST_S:
         raise InputError(source, where, f"must be a number of seconds from 0 to {LONGEST_S:g}, not {text!r:.80}")

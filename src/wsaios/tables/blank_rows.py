@@ -63,7 +63,7 @@ def blank_rows_in(meta: Mapping[str, object]) -> BlankRows | None:
         return None
     try:
         return BlankRows(zlib.decompressobj().decompress(base64.b64decode(stored), _MAX_DECODED_ROWS))
-    except (ValueError, zlib.error):  # the submitter has used the key for something else
+    except ValueError, zlib.error:  # the submitter has used the key for something else
         return None
 
 

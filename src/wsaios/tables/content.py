@@ -99,7 +99,7 @@ def _is_pipe(stream: IO[bytes]) -> bool:
     """Return whether a stream is a pipe. On Windows, `seekable` is true for one."""
     try:
         return stat.S_ISFIFO(os.fstat(stream.fileno()).st_mode)
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return False
 
 

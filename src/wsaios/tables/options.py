@@ -73,7 +73,7 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
             )
             raise InvalidInput(option("skip"), reason, code="no_effect")
 
-    def checked(self) -> "TableOptions":
+    def checked(self) -> TableOptions:
         """Return the options with each value in its standard spelling.
 
         Raises:
@@ -121,7 +121,7 @@ DETECT: Final = TableOptions()
 def _codec(name: str) -> str:
     try:
         "a".encode(name)  # also refuses codecs that are no text encodings, such as zip
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         reason = f"unknown encoding {name!r:.80}; examples are utf-8, utf-16, gb18030 and cp1252"
         raise InvalidInput(option("encoding"), reason) from None
     return codecs.lookup(name).name

@@ -2,9 +2,8 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
-T = TypeVar("T")
 _ROWS_PER_REPORT: Final = 100
 
 
@@ -21,7 +20,7 @@ class ReadingProgress(NamedTuple):
     start: Callable[[ReadingPhase], None] = lambda _: None
     advance: Callable[[int], None] = lambda _: None
 
-    def counted(self, rows: Iterable[T]) -> Iterator[T]:
+    def counted[T](self, rows: Iterable[T]) -> Iterator[T]:
         """Yield rows as one phase, without reading ahead."""
         self.start(ReadingPhase("read_rows", 0))
         remaining = iter(rows)

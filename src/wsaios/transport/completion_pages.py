@@ -10,7 +10,7 @@ from wsaios.transport.retry import ConnectionLost
 PAGE_TASKS: Final = 2000
 
 
-async def completion_pages(responder: Responder, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+async def completion_pages(responder: Responder, ranges: Ranges) -> AsyncGenerator[Ranges]:
     """Yield pages of (id, state) for the tasks in these ranges as they finish."""
     handle = await responder.ask(FollowOpen(ranges))
     try:

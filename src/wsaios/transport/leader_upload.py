@@ -28,7 +28,7 @@ class LeaderClient(Protocol):
     retry_s: float
 
     @property
-    def offline(self) -> "OfflineAccess":
+    def offline(self) -> OfflineAccess:
         """The access to the ledger while it has no leader."""
 
     async def connect(self) -> Responder | None:
@@ -53,7 +53,7 @@ class LeaderBatchUpload:
                 sender = _Sender(connection)
                 await sender.open(self._request)
                 self._target = sender
-        except (ConnectionLost, NotRunning):
+        except ConnectionLost, NotRunning:
             # Keep spooling. `seal` delivers the rows to the process that owns the ledger by then.
             return
 
@@ -101,7 +101,7 @@ class LeaderBatchUpload:
         with suppress(ConnectionLost, NotRunning):
             await self._target.abort()
 
-    async def _deliver(self, spool: "_Spool") -> Batch:
+    async def _deliver(self, spool: _Spool) -> Batch:
         retry = RetryState(self._client.name, self._client.retry_s, writes=True)
         error: Exception = NotRunning()
         while True:

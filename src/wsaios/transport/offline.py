@@ -17,7 +17,6 @@ from wsaios.ledger.sqlite.forks import inherited
 from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.requests import (
-    A,
     ActOn,
     Changes,
     ListBatches,
@@ -26,14 +25,14 @@ from wsaios.scheduler.requests import (
 )
 from wsaios.scheduler.service.futures import settle
 
-Operation = Callable[[Responder], Awaitable[A]]
+type Operation[A] = Callable[[Responder], Awaitable[A]]
 
 
 class _Pending(NamedTuple):
     """An operation that waits for temporary leadership of the ledger."""
 
     operation: Operation[Any]
-    answer: "asyncio.Future[Any]"
+    answer: asyncio.Future[Any]
     changes: Changes
 
 
@@ -64,7 +63,7 @@ class OfflineAccess:
         self._pending: deque[_Pending] = deque()
         self._worker: asyncio.Task[None] | None = None
 
-    async def ask(self, request: Request[A]) -> A:
+    async def ask[A](self, request: Request[A]) -> A:
         """Execute a request and return its answer.
 
         Raises:
@@ -97,7 +96,7 @@ class OfflineAccess:
             self._reading = (now, wiring, Dispatcher(wiring.service))
         return self._reading[2]
 
-    async def run_as_leader(self, operation: Operation[A], *, changes: Changes = "") -> A:
+    async def run_as_leader[A](self, operation: Operation[A], *, changes: Changes = "") -> A:
         """Run an operation under temporary leadership of the ledger. Concurrent operations share one leadership.
 
         Raises:

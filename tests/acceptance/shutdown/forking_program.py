@@ -23,7 +23,7 @@ def report_and_sleep(descriptor: int) -> None:
     deadline_s = time.monotonic() + NAP_S
     while time.monotonic() < deadline_s:
         time.sleep(0.01)
-        # From Python 3.13 on, a process that a thread has forked overlooks a signal that interrupts no system call.
+        # A process that a thread has forked overlooks a signal that interrupts no system call.
         # This call blocks nothing, and runs the handlers of pending signals.
         signal.pthread_sigmask(signal.SIG_BLOCK, ())
 

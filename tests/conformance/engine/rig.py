@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -41,9 +41,6 @@ LANES: Final = {
     "thread": LaneSpec("thread", 2, "thread"),
     "process": LaneSpec("process", 2, "process"),
 }
-
-
-R = TypeVar("R", bound=Report)
 
 
 class Rig(ABC):
@@ -116,7 +113,7 @@ class Rig(ABC):
         """How the attempt ended, or None while it is not known."""
         return self._finals.get(ref)
 
-    def of(self, kind: type[R], ref: AttemptRef) -> list[R]:
+    def of[R: Report](self, kind: type[R], ref: AttemptRef) -> list[R]:
         """The reports of one kind about this attempt."""
         return [report for report in self.about(ref) if isinstance(report, kind)]
 

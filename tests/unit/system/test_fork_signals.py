@@ -84,9 +84,6 @@ def test_a_fork_wakes_no_loop_of_its_parent() -> None:
         keep_as(NUMBER)
         assert holds_in_a_fork(lambda: signal.set_wakeup_fd(-1) == -1)
         forget_handler(NUMBER)
-        # Since Python 3.12, asyncio itself resets it in every fork.
-        if sys.version_info < (3, 12):
-            assert holds_in_a_fork(lambda: signal.set_wakeup_fd(-1) == writes)
     finally:
         signal.set_wakeup_fd(before)
         os.close(reads)

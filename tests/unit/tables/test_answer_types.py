@@ -90,7 +90,7 @@ def is_right(cell, value):
     if isinstance(cell, dict):
         return cell.keys() == value.keys() and all(is_right(cell[name], value[name]) for name in value)
     if isinstance(cell, list):
-        return len(cell) == len(value) and all(map(is_right, cell, value))
+        return len(cell) == len(value) and all(map(is_right, cell, value, strict=True))
     is_equal = cell == value and isinstance(cell, bool) == isinstance(value, bool)
     return is_equal or (isinstance(cell, str) and json.loads(cell) == value)
 

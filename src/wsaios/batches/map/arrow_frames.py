@@ -29,7 +29,7 @@ _DECLARED: Final = {"integer": nw.Int64, "number": nw.Float64, "boolean": nw.Boo
 class ArrowFrame(ColumnFrame):
     """A frame with typed columns. `restore` turns its eager form back into the kind that the user gave."""
 
-    def __init__(self, frame: "nw.DataFrame[Any]", restore: Callable[[Any], Any]) -> None:
+    def __init__(self, frame: nw.DataFrame[Any], restore: Callable[[Any], Any]) -> None:
         self._frame = frame
         self._restore = restore
         self.names = frame.columns
@@ -44,7 +44,7 @@ class ArrowFrame(ColumnFrame):
             return [None if text is None else float(text) for text in cells.fill_nan(None).cast(nw.String).to_list()]
         return list((cells.fill_nan(None) if kind == nw.Float64 else cells).to_list())
 
-    def take(self, positions: list[int]) -> "ArrowFrame":
+    def take(self, positions: list[int]) -> ArrowFrame:
         """Return the rows at these positions."""
         return ArrowFrame(self._frame[positions, :], self._restore)
 
@@ -65,7 +65,7 @@ class ArrowFrame(ColumnFrame):
             added.append(nw.new_series(name, cells, kind, backend=self._frame.implementation))
         return self._restore(self._frame.head(rows).with_columns(added).to_native())
 
-    def _vectors(self, name: str, values: list[Any]) -> "nw.Series[Any]":
+    def _vectors(self, name: str, values: list[Any]) -> nw.Series[Any]:
         """Return a column of vectors. Only a few of them are lists of Python floats at a time."""
         parts = (_as_lists(values[at : at + _CHUNK_ROWS]) for at in range(0, len(values), _CHUNK_ROWS))
         columns = [nw.new_series(name, part, nw.List(nw.Float64), backend=self._frame.implementation) for part in parts]

@@ -35,7 +35,7 @@ class Frame(ABC):
         """Return a new dict for each row, with its values in these columns."""
 
     @abstractmethod
-    def take(self, positions: list[int]) -> "Frame":
+    def take(self, positions: list[int]) -> Frame:
         """Return a frame of the rows at these positions, counted from 0."""
 
     def compact(self, result: Any) -> Any:
@@ -93,7 +93,7 @@ class DictRows(Frame):
             {name: value for key, value in row.items() if (name := column_name(key)) in wanted} for row in self._rows
         ]
 
-    def take(self, positions: list[int]) -> "DictRows":
+    def take(self, positions: list[int]) -> DictRows:
         """Return the rows at these positions."""
         return DictRows(self._rows[at] for at in positions)
 
@@ -132,7 +132,7 @@ class PandasFrame(ColumnFrame):
             values = cells.tolist()
         return [None if absent else value for value, absent in zip(values, missing, strict=True)]
 
-    def take(self, positions: list[int]) -> "PandasFrame":
+    def take(self, positions: list[int]) -> PandasFrame:
         """Return the rows at these positions, with their labels in the index."""
         return PandasFrame(self._frame.iloc[positions])
 

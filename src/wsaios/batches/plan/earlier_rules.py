@@ -11,7 +11,7 @@ A rule takes part by doing nothing if `Table.earlier_rules` is set. Otherwise it
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -39,16 +39,13 @@ class _Plan(Protocol):
     def revisions(self) -> dict[str, str]: ...
 
 
-_PlanT = TypeVar("_PlanT", bound=_Plan)
-
-
-def plan_of_unfinished(
+def plan_of_unfinished[PlanT: _Plan](
     request: BatchRequest,
     file: Source,
-    current: _PlanT | None,
+    current: PlanT | None,
     find_batches: FindBatches | None,
-    make_plan: Callable[[BatchRequest], _PlanT],
-) -> tuple[_PlanT, str] | None:
+    make_plan: Callable[[BatchRequest], PlanT],
+) -> tuple[PlanT, str] | None:
     """Return the plan that continues the command's unfinished batch under the earlier rules, and that batch's id.
 
     `current` is the plan under today's rules, or None if they refuse the input.

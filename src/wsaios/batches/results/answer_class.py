@@ -106,7 +106,7 @@ class AnswerClass:
                 return self._with_defaults(value, vars(checked)["root"])
             checked = _by_key(checked, value)
         if isinstance(value, list) and isinstance(checked, list | tuple) and len(value) == len(checked):
-            return list(map(self._with_defaults, value, checked))
+            return list(map(self._with_defaults, value, checked, strict=True))
         if not (isinstance(value, dict) and isinstance(checked, dict)):
             return value
         kept = {key: self._with_defaults(inner, checked.get(key)) for key, inner in value.items()}

@@ -101,6 +101,6 @@ def storable(row: Mapping[str, Any]) -> Mapping[str, Any] | None:
     """Return the row if it is JSON and small enough for a task, and otherwise None."""
     try:
         size_bytes = len(_encode(row))
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None
     return row if size_bytes <= MAX_PAYLOAD_BYTES else None

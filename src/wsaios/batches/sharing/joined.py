@@ -9,7 +9,7 @@ from wsaios.batches.sharing.run_needs import Needs
 from wsaios.definitions.calls import TaskBuilder
 from wsaios.kernel.errors import LedgerUnavailable, NotRunning
 from wsaios.kernel.tasks.task import INTERACTIVE_FROM, Batch
-from wsaios.scheduler.requests import A, BatchEnd, BatchOpen, FollowBatch, JoinRun, Request
+from wsaios.scheduler.requests import BatchEnd, BatchOpen, FollowBatch, JoinRun, Request
 from wsaios.transport.encoding import chunked, plain
 from wsaios.transport.leader_upload import send_batch
 from wsaios.transport.retry import ConnectionLost
@@ -51,7 +51,7 @@ class JoinedHost(Host):
         """Close the connection."""
         await self._client.close()
 
-    async def ask(self, request: Request[A], /) -> A:
+    async def ask[A](self, request: Request[A], /) -> A:
         """Return the answer to a request."""
         try:
             return await self._connection.ask(request)

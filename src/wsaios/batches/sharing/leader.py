@@ -41,7 +41,7 @@ from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.registry.working_dir import lanes_from
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.records import Records
-from wsaios.scheduler.requests import A, BatchEnd, Request
+from wsaios.scheduler.requests import BatchEnd, Request
 from wsaios.scheduler.service.inspection.explain import NO_WORKER
 from wsaios.scheduler.service.storage.read_retry import read_with_retry
 from wsaios.transport.listen import server_for
@@ -123,7 +123,7 @@ class LeaderHost(Host):
         await self._row_models.stop()
         await self._plan.registry.stop()
 
-    async def ask(self, request: Request[A], /) -> A:
+    async def ask[A](self, request: Request[A], /) -> A:
         """Return the answer to a request."""
         return await self._dispatcher.ask(request)
 

@@ -22,7 +22,7 @@ from wsaios.kernel.reports.batch_progress import BatchProgress
 from wsaios.kernel.tasks.task import MODEL, Batch
 from wsaios.ledger.leadership import Holder
 from wsaios.ledger.location import locate
-from wsaios.scheduler.requests import A, BatchLookUp, InterruptWork, Request, Responder
+from wsaios.scheduler.requests import BatchLookUp, InterruptWork, Request, Responder
 from wsaios.transport.offline import OfflineAccess
 
 if TYPE_CHECKING:
@@ -95,7 +95,7 @@ class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
         finally:
             await access.close()
 
-    async def ask(self, request: Request[A], /) -> A:
+    async def ask[A](self, request: Request[A], /) -> A:
         """Return the answer to a request."""
         return await self._repeated(lambda host: host.ask(request))
 
@@ -131,7 +131,7 @@ class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
         """Return the progress of a batch that has finished."""
         return await self._repeated(lambda host: host.final_progress(batch))
 
-    async def _connect(self) -> "LeaderHost | JoinedHost":
+    async def _connect(self) -> LeaderHost | JoinedHost:
         if self._claims is None and (path := self._location.path) is not None:
             self._claims = Claims(self._location.name, path, self._who)
             await self._claims.acquire(self._plan, self._wait_for)
@@ -159,6 +159,6 @@ class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
         await own.start(self._who)
         return own
 
-    async def _continue_on(self, host: "LeaderHost | JoinedHost") -> None:
+    async def _continue_on(self, host: LeaderHost | JoinedHost) -> None:
         if self._released is not None:
             await host.continue_batch(self._released)

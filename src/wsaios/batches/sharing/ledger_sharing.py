@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from wsaios.batches.hosts.driver import TICK_S
 from wsaios.batches.sharing.parents import is_parent
@@ -19,7 +19,7 @@ from wsaios.kernel.message import option
 from wsaios.ledger.leadership import QUIET_WAIT_S, Holder
 from wsaios.ledger.location import is_service, locate
 from wsaios.registry.working_dir import ledger_from
-from wsaios.scheduler.requests import A, Request
+from wsaios.scheduler.requests import Request
 from wsaios.transport.retry import ConnectionLost
 
 if TYPE_CHECKING:
@@ -36,18 +36,14 @@ class Reached(Protocol):
 
     is_joined: bool
 
-    async def ask(self, request: Request[A], /) -> A:
+    async def ask[A](self, request: Request[A], /) -> A:
         """Return the answer to a request."""
 
     async def stop(self) -> None:
         """Leave the scheduler, or stop it if it is the command's own."""
 
 
-T = TypeVar("T")
-R = TypeVar("R", bound=Reached)
-
-
-class LedgerSharing(ABC, Generic[R]):
+class LedgerSharing[R: Reached](ABC):
     """Owns the ledger if it is free. Otherwise joins the command that owns it, or waits if that cannot do the work.
 
     When that command ends or dies, this choice is made again, and the requests that it left unanswered are repeated.
@@ -85,7 +81,7 @@ class LedgerSharing(ABC, Generic[R]):
         """
 
     @abstractmethod
-    async def _continue_on(self, host: "R | JoinedHost") -> None:
+    async def _continue_on(self, host: R | JoinedHost) -> None:
         """Let the work go on that was started on an earlier scheduler, if there is any."""
 
     @abstractmethod
@@ -119,12 +115,12 @@ class LedgerSharing(ABC, Generic[R]):
             finally:
                 await self._presence.close()
 
-    async def _repeated(self, operation: "Callable[[R | JoinedHost], Awaitable[T]]") -> T:
+    async def _repeated[T](self, operation: Callable[[R | JoinedHost], Awaitable[T]]) -> T:
         while (connecting := self._connecting) is not None:
             host = connecting.result() if connecting.done() else await asyncio.shield(connecting)
             try:
                 return await operation(host)
-            except (ConnectionLost, NotRunning, Unacknowledged):
+            except ConnectionLost, NotRunning, Unacknowledged:
                 if connecting is self._connecting:
                     if not host.is_joined:
                         raise
@@ -140,7 +136,7 @@ class LedgerSharing(ABC, Generic[R]):
         self._has_met_other = True
         self._connecting = asyncio.ensure_future(self._connect())
 
-    async def _connect(self) -> "R | JoinedHost":
+    async def _connect(self) -> R | JoinedHost:
         while True:
             if self._host is not None:
                 await self._host.stop()
@@ -151,7 +147,7 @@ class LedgerSharing(ABC, Generic[R]):
                     return host
             await asyncio.sleep(TICK_S)
 
-    async def _own_or_join(self) -> "R | JoinedHost | None":
+    async def _own_or_join(self) -> R | JoinedHost | None:
         """Return a scheduler that can do the work, or None if this must be tried again."""
         if self._stopping:
             raise NotRunning
@@ -179,7 +175,7 @@ class LedgerSharing(ABC, Generic[R]):
             await asyncio.sleep(TICK_S)
         return holder
 
-    async def _join(self, holder: Holder) -> "JoinedHost | None":
+    async def _join(self, holder: Holder) -> JoinedHost | None:
         from wsaios.batches.sharing.joined import JoinedHost  # noqa: PLC0415  # most runs are alone
 
         location = locate(self._address())

@@ -63,7 +63,7 @@ class Grader(msgspec.Struct, frozen=True, omit_defaults=True):
     @classmethod
     def of(
         cls, column: str, schema: object = None, *, decimal_comma: bool = False, from_fields: bool = False
-    ) -> "Grader":
+    ) -> Grader:
         """Return the grader for results with this schema. Raises `InvalidInput` if it lacks the column's field."""
         declared = type_of(schema, from_fields=from_fields)
         path: FieldPath = ()

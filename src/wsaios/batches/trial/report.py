@@ -287,7 +287,7 @@ def aligned(table: Sequence[Sequence[str]]) -> list[str]:
     from rich.cells import cell_len, set_cell_size  # noqa: PLC0415  # slow to import
 
     widths = [max(map(cell_len, column)) for column in zip(*table, strict=True)]
-    return ["  ".join(map(set_cell_size, line, widths)).rstrip() for line in table]
+    return ["  ".join(map(set_cell_size, line, widths, strict=True)).rstrip() for line in table]
 
 
 def _interval(share: float | None, low: float | None, high: float | None) -> str:

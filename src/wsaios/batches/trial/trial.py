@@ -86,7 +86,7 @@ class _StoredColumn(msgspec.Struct, frozen=True, omit_defaults=True):
 
     column: str
     grader: Grader
-    others: tuple["_StoredColumn", ...] = ()
+    others: tuple[_StoredColumn, ...] = ()
     example_rows: tuple[int, ...] = ()
 
 

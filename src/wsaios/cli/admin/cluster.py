@@ -36,7 +36,7 @@ def status(config: ConfigOption = None, *, as_json: JsonOption = False) -> None:
         raise typer.Exit(TRY_AGAIN)
 
 
-def _lines(cluster: "ClusterStatus") -> list[str]:
+def _lines(cluster: ClusterStatus) -> list[str]:
     leader = f"leader {cluster.leader}" if cluster.leader else "no leader is registered"
     unknown = "members unknown, because etcd has no quorum or refuses access"
     lines = [f"cluster {cluster.name}: {leader if cluster.quorum else unknown}"]
@@ -60,7 +60,7 @@ def _lines(cluster: "ClusterStatus") -> list[str]:
     ]
 
 
-def _checks(member: "Member", members: "list[Member]") -> str | None:
+def _checks(member: Member, members: list[Member]) -> str | None:
     from wsaios.transport.cluster.members import checks_of
 
     verdicts = checks_of(member, members)
@@ -72,4 +72,4 @@ def _checks(member: "Member", members: "list[Member]") -> str | None:
 def _aligned(rows: list[tuple[str | None, ...]]) -> list[str]:
     cells = [[cell or "-" for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
+    return ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in cells]

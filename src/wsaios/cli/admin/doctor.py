@@ -32,7 +32,7 @@ def doctor(ledger: LedgerOption = None, *, as_json: JsonOption = False) -> None:
         raise typer.Exit(SOME_FAILED if health.wrong else OK)
 
 
-def health_lines(health: "Health") -> Iterator[str]:
+def health_lines(health: Health) -> Iterator[str]:
     """Format the report as text."""
     from wsaios.inference.weights import MINILM, pull_command
     from wsaios.kernel.reports.views import amount

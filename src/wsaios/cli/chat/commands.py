@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -17,7 +17,6 @@ from wsaios.kernel.reports.views import amount
 if TYPE_CHECKING:
     from wsaios.scheduler.api.chats import Ask
 
-T = TypeVar("T")
 chat = typer.Typer(name="chat", help="List, show, export and delete chats.", no_args_is_help=True)
 ChatArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a chat.")]
 TenantOption = Annotated[
@@ -84,7 +83,7 @@ def export(
     from wsaios.cli.chat.views import export_row
     from wsaios.scheduler.api.chats import all_chats, last_turns
 
-    async def print_rows(ask: "Ask") -> int:
+    async def print_rows(ask: Ask) -> int:
         count = 0
         for info in reversed(await all_chats(ask, tenant)):
             if name in {None, info.name} and (turns := await last_turns(ask, info.tenant, info.name)):
@@ -111,7 +110,7 @@ def delete(
     print_result({"chat": name, "deleted": count}, [line], as_json=as_json)
 
 
-def _with_client(ledger: str | None, work: Callable[["Ask"], Awaitable[T]]) -> T:
+def _with_client[T](ledger: str | None, work: Callable[[Ask], Awaitable[T]]) -> T:
     """Run `work` with a function that sends requests. A `Chat` would need the name of its handler."""
     from wsaios.sdk.client.client import AsyncClient
 

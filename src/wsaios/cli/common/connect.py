@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def open_client(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
+def open_client(ledger: str | None, *, as_json: bool) -> Iterator[Client]:
     """Yield a client for the ledger, which works with or without a running scheduler, and report any error."""
     with reporting_errors(as_json=as_json):
         from wsaios.sdk.client.client import Client
@@ -22,7 +22,7 @@ def open_client(ledger: str | None, *, as_json: bool) -> "Iterator[Client]":
             yield client
 
 
-def warn_if_unowned(ledger: str | None, view: "RunView") -> None:
+def warn_if_unowned(ledger: str | None, view: RunView) -> None:
     """Warn if a run is unfinished and no scheduler is running to continue it."""
     from wsaios.bootstrap.ledgers import live_leader
     from wsaios.registry.working_dir import ledger_flag

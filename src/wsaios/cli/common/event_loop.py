@@ -2,12 +2,10 @@
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def run_loop(work: Coroutine[Any, Any, T]) -> T:
+def run_loop[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine, on uvloop if it is installed."""
     from wsaios.registry.event_loop import loop_factory
 

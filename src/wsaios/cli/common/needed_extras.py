@@ -107,7 +107,7 @@ class Needs:
             elif self.max_cost is not None and name not in self.priced and model.backend in ON_SERVER:
                 yield from _extras_of_price(name, model, config)
 
-    def _model_names(self, config: "Config") -> set[str]:
+    def _model_names(self, config: Config) -> set[str]:
         """Return the models that this process would load or call."""
         from wsaios.config.sections.lanes import remote_lanes
 
@@ -185,7 +185,7 @@ def _extras_of_input(name: str) -> Iterator[str]:
         yield "documents"
 
 
-def _extras_of_price(name: str, model: "ModelConfig", config: "Config") -> Iterator[str]:
+def _extras_of_price(name: str, model: ModelConfig, config: Config) -> Iterator[str]:
     """Yield ``prices`` if the model has no price of the user's, and may have a published one."""
     from wsaios.inference.endpoints.server import endpoints_of
     from wsaios.inference.published_prices import is_public
@@ -196,7 +196,7 @@ def _extras_of_price(name: str, model: "ModelConfig", config: "Config") -> Itera
         yield "prices"
 
 
-def _valid_config(name: str | None) -> "Config":
+def _valid_config(name: str | None) -> Config:
     """Return the configuration, or an empty one if it cannot be read."""
     from wsaios.config.file import Config, read_config
 

@@ -5,12 +5,12 @@ from collections.abc import Callable
 from typing import Final
 
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.kernel.reports.search_page import SearchPage, View
+from wsaios.kernel.reports.search_page import Searchable, SearchPage
 
 _REPORT_EVERY_S: Final = 5.0
 
 
-def show_matches(
+def show_matches[View: Searchable](
     search: Callable[[str | None, int], SearchPage[View]],
     show: Callable[[list[View]], None],
     cursor_flag: str,

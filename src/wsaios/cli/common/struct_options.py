@@ -2,14 +2,12 @@
 
 import inspect
 from collections.abc import Callable
-from typing import Any, TypeVar, get_type_hints
+from typing import Any, get_type_hints
 
 import msgspec
 
-T = TypeVar("T", bound=msgspec.Struct)
 
-
-def command_of(run: Callable[[T], None], kind: type[T], name: str) -> Callable[..., None]:
+def command_of[T: msgspec.Struct](run: Callable[[T], None], kind: type[T], name: str) -> Callable[..., None]:
     """Build a typer command that has one parameter per field of `kind` and passes the filled Struct to `run`."""
 
     def command(**given: Any) -> None:

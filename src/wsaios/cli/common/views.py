@@ -143,7 +143,7 @@ def not_replayed_lines(view: BatchView, replayed: int, ledger_flag: str = "") ->
         yield "no row is failed, lost or cancelled"
 
 
-def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
+def unsuccessful(client: Client, view: BatchView, limit: int) -> list[Status]:
     """Return up to `limit` rows of a batch that finished without a result, in input order."""
     wanted = min(limit, unsuccessful_count(view))
     tasks: list[Status] = []
@@ -156,14 +156,14 @@ def unsuccessful(client: "Client", view: BatchView, limit: int) -> list[Status]:
     return tasks[:wanted]
 
 
-def error_json(status: Status, row_id: "RowId | None") -> dict[str, Any]:
+def error_json(status: Status, row_id: RowId | None) -> dict[str, Any]:
     """Return a row's entry as in the errors file, plus its handler, task id and state."""
     kind, message = error_details(status)
     row = {"id": row_id, "row": status.row, "type": kind, "message": message}
     return row | {"handler": status.handler, "task": status.id, "state": status.state}
 
 
-def error_lines(view: BatchView, tasks: Sequence[Status], ids: "Mapping[int, RowId]") -> Iterator[str]:
+def error_lines(view: BatchView, tasks: Sequence[Status], ids: Mapping[int, RowId]) -> Iterator[str]:
     """Format the rows without a result as a table, and say how many more there are."""
     if not tasks:
         yield f"every finished row of {view.id} has a result" if view.done else f"no row of {view.id} has finished"

@@ -170,7 +170,7 @@ def _act(verb: str, name: str, ledger: str | None, *, as_json: bool) -> None:
         _print(client.goals.get(key), as_json=as_json)
 
 
-def _find(client: "Client", name: str) -> "GoalView":
+def _find(client: Client, name: str) -> GoalView:
     matches = [goal for goal in client.goals.all() if name in {goal["id"], goal["desc"]}]
     if len(matches) != 1:
         problem = "several tenants have a goal" if matches else "there is no goal"
@@ -178,7 +178,7 @@ def _find(client: "Client", name: str) -> "GoalView":
     return matches[0]
 
 
-def _print(goal: "GoalView", *, as_json: bool) -> None:
+def _print(goal: GoalView, *, as_json: bool) -> None:
     from wsaios.cli.goal.views import goal_fields
 
     print_result(goal, goal_fields(goal), as_json=as_json)

@@ -57,7 +57,7 @@ def check(
         print_result([{"name": plugin.name, "version": plugin.version} for plugin in plugins], lines, as_json=as_json)
 
 
-def _enabled(config: str | None) -> "list[Plugin]":
+def _enabled(config: str | None) -> list[Plugin]:
     from wsaios.config.file import read_config
     from wsaios.registry.plugins.discovery import enabled_plugins
 
@@ -65,7 +65,7 @@ def _enabled(config: str | None) -> "list[Plugin]":
     return [] if configured.plugins is None else enabled_plugins(configured.plugins, configured.folder)
 
 
-def _row(plugin: "Plugin") -> dict[str, Any]:
+def _row(plugin: Plugin) -> dict[str, Any]:
     hooks = [hook.event for hook in plugin.hooks]
     return {
         "name": plugin.name,

@@ -203,7 +203,7 @@ def serve(  # noqa: C901, PLR0915  # one argument for each option
         run_loop(main())
 
 
-def _advertise(membership: "Membership | None", given: str | None, served: list[str]) -> None:
+def _advertise(membership: Membership | None, given: str | None, served: list[str]) -> None:
     from wsaios.config.sections.cluster import check_url
 
     if membership is not None:
@@ -215,7 +215,7 @@ def _advertise(membership: "Membership | None", given: str | None, served: list[
         membership.other_addresses = tuple(others)
 
 
-def _join_copies(scheduler: "Scheduler", application: "Application") -> "Copy":
+def _join_copies(scheduler: Scheduler, application: Application) -> Copy:
     from wsaios.sdk.app_workers.copy import Copy, why_alone
 
     if (reason := why_alone(scheduler)) is not None:
@@ -225,7 +225,7 @@ def _join_copies(scheduler: "Scheduler", application: "Application") -> "Copy":
 
 def _scheduler(
     origin: Path, handlers: list[str], ledger: str | None, config: str | None, *, standby: bool
-) -> "Scheduler":
+) -> Scheduler:
     from wsaios.bootstrap.settings import Settings
     from wsaios.engines.invoke.code.handler_import import import_function
     from wsaios.registry.working_dir import lanes_from

@@ -140,9 +140,7 @@ async def _work(
     await _run_alone(scheduler, duties)
 
 
-async def _work_as_copy(
-    scheduler: "Scheduler", application: "Application", grace_s: float | None, duties: _Duties
-) -> None:
+async def _work_as_copy(scheduler: Scheduler, application: Application, grace_s: float | None, duties: _Duties) -> None:
     import asyncio
 
     from wsaios.sdk.app_workers.copy import Copy, start_alone, why_alone
@@ -175,7 +173,7 @@ async def _work_as_copy(
         signals.close()
 
 
-async def _prepare(scheduler: "Scheduler", duties: _Duties) -> None:
+async def _prepare(scheduler: Scheduler, duties: _Duties) -> None:
     from wsaios.sdk.embedded.scheduler import view_of
 
     if duties.rules is not None:
@@ -184,7 +182,7 @@ async def _prepare(scheduler: "Scheduler", duties: _Duties) -> None:
     await scheduler.watch_config()
 
 
-async def _run_alone(scheduler: "Scheduler", duties: _Duties) -> None:
+async def _run_alone(scheduler: Scheduler, duties: _Duties) -> None:
     """Run a started scheduler that has no worker process."""
     from wsaios.sdk.embedded.scheduler import view_of
 
@@ -197,7 +195,7 @@ async def _run_alone(scheduler: "Scheduler", duties: _Duties) -> None:
 
 
 async def _announce(
-    scheduler: "Scheduler", duties: _Duties, ready: Callable[[], bool], doing: str, how: str = ""
+    scheduler: Scheduler, duties: _Duties, ready: Callable[[], bool], doing: str, how: str = ""
 ) -> None:
     """Begin the duties that need a started scheduler, and say that it runs."""
     from wsaios.ledger.location import locate

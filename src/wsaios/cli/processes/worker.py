@@ -139,7 +139,11 @@ def list_workers(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
             versions = worker.release, f"v{worker.config_version}" if worker.config_version else "own"
             rows.append((worker.id, worker.lane, worker.state, slots, *use, *versions, ", ".join(worker.handlers)))
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows] if workers.items else ["no workers"]
+        lines = (
+            ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows]
+            if workers.items
+            else ["no workers"]
+        )
         dropped = {**workers.dropped, **{worker.id: worker.dropped for worker in workers.items}}
         lines += [f"{name}: malformed or wrongly signed messages dropped: {n}" for name, n in dropped.items() if n]
         lines += [

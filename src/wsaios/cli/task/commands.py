@@ -292,7 +292,7 @@ def _time(flag: str, text: str | None) -> datetime | None:
     return parsed.replace(tzinfo=parsed.tzinfo or UTC)
 
 
-def _arguments(client: "Client", task_id: str) -> dict[str, Any] | None:
+def _arguments(client: Client, task_id: str) -> dict[str, Any] | None:
     """Return the task's arguments, or None if they are not kept or this caller cannot get them."""
     try:
         return client.arguments(task_id)
@@ -300,7 +300,7 @@ def _arguments(client: "Client", task_id: str) -> dict[str, Any] | None:
         return None
 
 
-def _each(task_ids: list[str], ledger: str | None, act: "Callable[[Client, str], str | int]", *, as_json: bool) -> None:
+def _each(task_ids: list[str], ledger: str | None, act: Callable[[Client, str], str | int], *, as_json: bool) -> None:
     """Check that all the tasks exist, then apply `act` to each and print its new state."""
     with open_client(ledger, as_json=as_json) as client:
         for task_id in task_ids:

@@ -112,7 +112,7 @@ def graph(
             print_stderr(f"wsaios: {left:,} of {len(plan.order):,} steps are left out; --limit shows up to 2000")
 
 
-def _warn_of_unreachable_steps(plan: "WorkflowPlan") -> None:
+def _warn_of_unreachable_steps(plan: WorkflowPlan) -> None:
     from wsaios.definitions.workflow.failure_conditions import unreachable_steps
     from wsaios.scheduler.expressions import Cel
 
@@ -125,7 +125,7 @@ def _warn_of_unreachable_steps(plan: "WorkflowPlan") -> None:
         )
 
 
-def _summary(plan: "WorkflowPlan") -> dict[str, Any]:
+def _summary(plan: WorkflowPlan) -> dict[str, Any]:
     """Return the name, version, inputs and step statistics of a plan."""
     steps = plan.steps
     return {

@@ -104,11 +104,11 @@ def rollout_status(name: NameArgument, ledger: LedgerOption = None, *, as_json: 
         _show(latest, as_json=as_json)
 
 
-def _show(latest: "Rollout", *, as_json: bool) -> None:
+def _show(latest: Rollout, *, as_json: bool) -> None:
     print_result(plain(latest), [_line(latest)], as_json=as_json)
 
 
-def _line(latest: "Rollout") -> str:
+def _line(latest: Rollout) -> str:
     options = latest.options
     if latest.ended:
         detail = latest.reason

@@ -113,7 +113,7 @@ def route(
         _show(client.route(name, dict(_share(text) for text in shares)), as_json=as_json)
 
 
-def _show(published: "Published", *, as_json: bool) -> None:
+def _show(published: Published, *, as_json: bool) -> None:
 
     rows = [
         {**plain(version), "at": moment(version.at_us), "share": published.route.get(version.number, 0)}
@@ -132,7 +132,7 @@ def _show(published: "Published", *, as_json: bool) -> None:
     print_lines(table(header, lines))
 
 
-def _canonical_lines(client: "Client", what: str) -> list[str]:
+def _canonical_lines(client: Client, what: str) -> list[str]:
     """Return the definition in a file, NAME or NAME@NUMBER as lines of canonical JSON."""
     from wsaios.sdk.workflows import read_plan
 

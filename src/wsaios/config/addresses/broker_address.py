@@ -123,7 +123,9 @@ def _split(url: str, schemes: tuple[str, ...]) -> list[SplitResult]:
     texts = url.rstrip(";").split(";") if url.startswith("sentinel://") else [url]
     try:
         nodes = [urlsplit(text) for text in texts]
-        if {node.scheme for node in nodes} in [{scheme} for scheme in schemes] and all(map(_is_complete, nodes, texts)):
+        if {node.scheme for node in nodes} in [{scheme} for scheme in schemes] and all(
+            map(_is_complete, nodes, texts, strict=True)
+        ):
             return nodes
     except ValueError:
         pass
@@ -147,7 +149,7 @@ def _parse_option(name: str, text: str, known: Mapping[str, _Option]) -> Any:
         raise ValueError(f"has the unsupported option {name!r:.40}; the options are {', '.join(sorted(known))}")
     try:
         return known[name].parse(text)
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         raise ValueError(f"has an invalid option: {name} must be {known[name].expected}") from None
 
 

@@ -35,7 +35,7 @@ class Rule(msgspec.Struct, frozen=True):
     for_s: _Seconds = 15.0
     enabled: bool = True
     degrades: bool = True
-    lanes: dict[str, "Rule"] = {}
+    lanes: dict[str, Rule] = {}
     batches: bool = False
 
 

@@ -110,7 +110,7 @@ class Cron:
         try:
             for wall in CronSim(self._fields, _EPOCH + timedelta(seconds=after_s)):
                 yield int((wall - _EPOCH).total_seconds())
-        except (OverflowError, ValueError):
+        except OverflowError, ValueError:
             return
 
     def _offset(self, at_s: int) -> int:

@@ -90,7 +90,7 @@ class PreparedBatch:
 
     def draft(
         self, template: NewTask, meta: Mapping[str, Any], context: Context, specs: Specs, budget: Budget | None
-    ) -> "Draft":
+    ) -> Draft:
         """Evaluate the options, and return a batch without rows. They will be copies of `template`.
 
         Raises:

@@ -2,15 +2,12 @@
 
 import asyncio
 from collections.abc import Callable, Hashable, Mapping
-from typing import Generic, TypeVar
 
 from wsaios.config.sections.health import HealthConfig
 from wsaios.engines.health.probe import Target, problem_of
 
-K = TypeVar("K", bound=Hashable)
 
-
-class Checker(Generic[K]):
+class Checker[K: Hashable]:
     """Checks the servers that `targets` returns. `changed` is told when one becomes unhealthy, or healthy again.
 
     `passed` is told about every check that a server passes.
@@ -34,9 +31,9 @@ class Checker(Generic[K]):
         self._passed = passed
         self._failures: dict[K, int] = {}
 
-    def inherit(self, key: K, old: "Checker[K]", old_key: K) -> None:
+    def inherit(self, key: K, old: Checker[K], old_key: K) -> None:
         """Continue from what another checker has found for the same server."""
-        self._failures[key] = old._failures.get(old_key, 0)  # noqa: SLF001  # the same class
+        self._failures[key] = old._failures.get(old_key, 0)  # the same class
         if old_key in old.verdicts:
             self.verdicts[key] = old.verdicts[old_key]
 
@@ -54,7 +51,7 @@ class Checker(Generic[K]):
         for gone in self._failures.keys() - targets.keys():
             del self._failures[gone]
             self.verdicts.pop(gone, None)
-        await asyncio.gather(*map(self._check, targets, targets.values()))
+        await asyncio.gather(*map(self._check, targets, targets.values(), strict=True))
 
     async def _check(self, key: K, target: Target) -> None:
         problem = await problem_of(target, self._config)

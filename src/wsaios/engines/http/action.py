@@ -6,7 +6,7 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import httpcore
 import httpx
@@ -22,7 +22,6 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import CERTIFICATE_ADVICE
 from wsaios.system.tls import client_context
 
-T = TypeVar("T")
 METHODS: Final = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 MAX_REDIRECTS: Final = 3
 DEFAULT_TIMEOUT_S: Final = 30.0
@@ -109,7 +108,7 @@ class HttpAction:
 
         return await self._guarded(exchange, target, timeout_s, allow_private=allow_private)
 
-    async def _guarded(
+    async def _guarded[T](
         self,
         exchange: Callable[[httpx.AsyncClient], Awaitable[T]],
         target: httpx.URL,
@@ -122,7 +121,7 @@ class HttpAction:
         try:
             async with asyncio.timeout(timeout_s), client:
                 return await exchange(client)
-        except (TimeoutError, httpcore.TimeoutException, httpx.TimeoutException):
+        except TimeoutError, httpcore.TimeoutException, httpx.TimeoutException:
             raise CallTimedOut(shown(target), timeout_s) from None
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__

@@ -46,7 +46,7 @@ async def result_of(response: httpx.Response, max_bytes: int) -> dict[str, Any]:
     if kind == "application/json" or kind.endswith("+json"):
         try:
             return answer | {"json": msgspec.json.decode(body)}
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             pass
     return answer | {"text": _text(body, response)}
 
@@ -74,7 +74,7 @@ async def _read(response: httpx.Response, at_most: int) -> bytes:
 def _text(body: bytes, response: httpx.Response) -> str:
     try:
         text = body.decode(response.charset_encoding or "utf-8", errors="replace")
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         # The charset is unknown or is not a usable text encoding.
         text = body.decode(errors="replace")
     # Some encodings can produce lone surrogates, which a JSON result cannot contain.

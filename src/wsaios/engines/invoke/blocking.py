@@ -5,12 +5,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from concurrent.futures import Executor, Future
 from contextvars import ContextVar, copy_context
 from functools import partial
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 from wsaios.kernel.errors import NotPossible
 
-P = ParamSpec("P")
-T = TypeVar("T")
 CALLER: Final[ContextVar[Executor | None]] = ContextVar("wsaios_caller", default=None)
 """Inside `run_blocking`, runs plain functions in the thread that is blocked."""
 _CANCEL_CHECK_S: Final = 0.05
@@ -26,7 +24,7 @@ class _CallingThread(Executor):
         self._jobs: list[tuple[Future[Any], Callable[[], Any]]] = []
         self.attention = asyncio.Event()
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Queue a function, and have the event loop paused. Call it on that loop."""
         future: Future[T] = Future()
         self._jobs.append((future, partial(fn, *args, **kwargs)))
@@ -45,7 +43,7 @@ class _CallingThread(Executor):
                     future.set_exception(error)
 
 
-def run_blocking(awaitable: Awaitable[T], is_cancelled: Callable[[], bool] | None = None) -> T:
+def run_blocking[T](awaitable: Awaitable[T], is_cancelled: Callable[[], bool] | None = None) -> T:
     """Await on a new event loop in this thread, and return the result.
 
     If `is_cancelled` becomes true meanwhile, the awaitable is cancelled.
@@ -59,7 +57,7 @@ def run_blocking(awaitable: Awaitable[T], is_cancelled: Callable[[], bool] | Non
         return _run(runner, awaitable, is_cancelled)
 
 
-def iterate_blocking(items: AsyncIterator[T], is_cancelled: Callable[[], bool] | None = None) -> Iterator[T]:
+def iterate_blocking[T](items: AsyncIterator[T], is_cancelled: Callable[[], bool] | None = None) -> Iterator[T]:
     """Yield the items, awaiting each as `run_blocking` does. One event loop serves all, and pauses between them."""
     with _new_runner() as runner:
         while True:
@@ -77,7 +75,7 @@ def _new_runner() -> asyncio.Runner:
     return asyncio.Runner(loop_factory=asyncio.new_event_loop)
 
 
-def _run(runner: asyncio.Runner, awaitable: Awaitable[T], is_cancelled: Callable[[], bool] | None) -> T:
+def _run[T](runner: asyncio.Runner, awaitable: Awaitable[T], is_cancelled: Callable[[], bool] | None) -> T:
     caller = _CallingThread()
     variables = copy_context()
     variables.run(CALLER.set, caller)
@@ -108,10 +106,10 @@ def cancel_when(is_cancelled: Callable[[], bool], task: asyncio.Task[Any]) -> No
         task.get_loop().call_later(_CANCEL_CHECK_S, cancel_when, is_cancelled, task)
 
 
-async def _next_of(items: AsyncIterator[T]) -> T:
+async def _next_of[T](items: AsyncIterator[T]) -> T:
     # A loop closes only those generators whose first `anext` it has run itself.
     return await anext(items)
 
 
-async def _awaited(awaitable: Awaitable[T]) -> T:
+async def _awaited[T](awaitable: Awaitable[T]) -> T:
     return await awaitable

@@ -2,15 +2,15 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractContextManager
-from typing import Any, Literal, ParamSpec, TypeVar, Unpack, overload
+from typing import Any, Literal, Unpack, overload
 
 from wsaios.engines.invoke.blocking import run_blocking
 from wsaios.engines.invoke.signatures.result_types import (
     Arguments,
-    Json,
-    JsonItem,
+    JsonValue,
     MayBeBatched,
     NameOrFunction,
+    NonListJson,
     Returns,
     Rows,
 )
@@ -25,9 +25,6 @@ from wsaios.kernel.option_types import (
     UndoOptions,
 )
 
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 class BlockingContext:
     """Has the durable methods of a `Context`, which block instead of being awaited."""
@@ -38,10 +35,12 @@ class BlockingContext:
         self._is_cancelled = is_cancelled
 
     @overload
-    def step(self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    def step[**P, T](
+        self, name: str, function: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
+    ) -> T: ...
 
     @overload
-    def step(self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
+    def step[**P, T](self, name: str, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T: ...
 
     def step(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Run a function as a step; see `Context.step`. A plain function runs in the handler's own thread."""
@@ -49,7 +48,7 @@ class BlockingContext:
         return run_blocking(self._context.step(name, function, *args, **kwargs))
 
     @overload
-    def call(
+    def call[T](
         self,
         name: str,
         handler: NameOrFunction,
@@ -73,7 +72,7 @@ class BlockingContext:
     ) -> Any: ...
 
     @overload
-    def call(
+    def call[Json: JsonValue](
         self,
         name: str,
         handler: Callable[..., Returns[Json]],
@@ -111,7 +110,7 @@ class BlockingContext:
         return self._wait(self._context.call(name, handler, arguments, result_type=result_type, **options))
 
     @overload
-    def call_many(
+    def call_many[T](
         self,
         name: str,
         handler: NameOrFunction,
@@ -124,7 +123,7 @@ class BlockingContext:
     ) -> list[T]: ...
 
     @overload
-    def call_many(
+    def call_many[T](
         self,
         name: str,
         handler: NameOrFunction,
@@ -137,10 +136,10 @@ class BlockingContext:
     ) -> list[T | TaskFailed]: ...
 
     @overload
-    def call_many(
+    def call_many[Item: NonListJson](
         self,
         name: str,
-        handler: Callable[..., Returns[JsonItem]],
+        handler: Callable[..., Returns[Item]],
         rows: Rows,
         /,
         *,
@@ -148,13 +147,13 @@ class BlockingContext:
         then: None = ...,
         return_exceptions: Literal[False] = False,
         **options: Unpack[CallManyOptionsWithoutThen],
-    ) -> list[JsonItem]: ...
+    ) -> list[Item]: ...
 
     @overload
-    def call_many(
+    def call_many[Item: NonListJson](
         self,
         name: str,
-        handler: Callable[..., Returns[JsonItem]],
+        handler: Callable[..., Returns[Item]],
         rows: Rows,
         /,
         *,
@@ -162,7 +161,7 @@ class BlockingContext:
         then: None = ...,
         return_exceptions: bool,
         **options: Unpack[CallManyOptionsWithoutThen],
-    ) -> list[JsonItem | TaskFailed]: ...
+    ) -> list[Item | TaskFailed]: ...
 
     @overload
     def call_many(
@@ -210,7 +209,7 @@ class BlockingContext:
         self._wait(self._context.sleep(name, seconds))
 
     @overload
-    def wait_for(
+    def wait_for[T](
         self, event: str, *, timeout_s: float | None = None, show: object = None, result_type: type[T]
     ) -> T: ...
 
@@ -232,5 +231,5 @@ class BlockingContext:
         journal = self._context._steps()  # noqa: SLF001  # this class is the blocking half of `Context`
         return BlockingUndoBlock(journal, name, handler, arguments, options)
 
-    def _wait(self, awaitable: Awaitable[T]) -> T:
+    def _wait[T](self, awaitable: Awaitable[T]) -> T:
         return run_blocking(awaitable, self._is_cancelled)

@@ -12,7 +12,7 @@ from wsaios.kernel.tasks.live_text import TextPiece
 
 if TYPE_CHECKING:
     from wsaios.engines.invoke.durable.journal import Journal
-    from wsaios.scheduler.requests import A, Request
+    from wsaios.scheduler.requests import Request
 
 
 def attempts_of(context: Context) -> Sequence[Attempt]:
@@ -20,12 +20,12 @@ def attempts_of(context: Context) -> Sequence[Attempt]:
     return context._attempts
 
 
-def journal_of(context: Context) -> "Journal":
+def journal_of(context: Context) -> Journal:
     """Return the journal of the call's steps. Raises `InvalidInput` for a handler with a `batch_size`."""
     return context._steps()
 
 
-def ask_scheduler(context: Context, request: "Request[A]") -> "Coroutine[Any, Any, A]":
+def ask_scheduler[A](context: Context, request: Request[A]) -> Coroutine[Any, Any, A]:
     """Send a request in the call's name, from any lane. `Context._ask` has the rules."""
     return context._ask(request)
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.engines.invoke.context import Context
-from wsaios.engines.invoke.signatures.annotations import Conversion, conversion_of, parameters_of
+from wsaios.engines.invoke.signatures.annotations import Conversion, conversion_of, parameters_of, signature_of
 from wsaios.kernel.codec.typed import members
 from wsaios.kernel.errors import InvalidInput
 
@@ -179,8 +179,8 @@ def _accepts(
     function: Callable[..., Any], parameters: Mapping[str, inspect.Parameter], context: str | None
 ) -> frozenset[str] | None:
     try:
-        inspect.signature(function)
-    except (ValueError, TypeError):
+        signature_of(function)
+    except ValueError, TypeError:
         return None
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return None

@@ -17,7 +17,7 @@ from wsaios.kernel.ports.engine import Attempt
 from wsaios.scheduler.api.errors import EncodedError, decode_error, encode_error
 
 if TYPE_CHECKING:
-    from wsaios.scheduler.requests import A, Request
+    from wsaios.scheduler.requests import Request
 
 
 class Leader(Protocol):
@@ -34,20 +34,20 @@ class Leader(Protocol):
     def is_reachable(self) -> bool:
         """Whether this process can send requests. One that a handler has forked cannot."""
 
-    def ask(self, attempts: Sequence[Attempt], request: "Request[A]", *, keeps_slot: bool = False) -> "Future[A]":
+    def ask[A](self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> Future[A]:
         """Send a request. Cancel the future to stop waiting for the answer.
 
         A plain function may lose its slot while the request waits for work, unless it `keeps_slot`.
         """
 
-    def ask_async(
+    def ask_async[A](
         self,
         attempts: Sequence[Attempt],
-        request: "Request[A]",
+        request: Request[A],
         *,
         keeps_slot: bool = False,
         is_alone: Callable[[str], bool] | None = None,  # noqa: ARG002  # only the engine's own loop can use it
-    ) -> "asyncio.Future[A]":
+    ) -> asyncio.Future[A]:
         """Do what `ask` does, but return a future of the running event loop.
 
         A leader may call `is_alone` with the name of an `AwaitStep`'s step, to fill in that field. It must first let
@@ -55,13 +55,13 @@ class Leader(Protocol):
         """
         return asyncio.wrap_future(self.ask(attempts, request, keeps_slot=keeps_slot))
 
-    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> "Future[None]":
+    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> Future[None]:
         """Take the call out of its tenant's limit until the returned future is cancelled.
 
         With `for_model`, calls of models may also use its slot, but no others.
         """
 
-    def result_of(self, future: "Future[A]") -> "A":
+    def result_of[A](self, future: Future[A]) -> A:
         """Block until a request is answered. Unless the leader is `in_process`, this works even on the event loop."""
 
     def call_component(self, attempts: Sequence[Attempt], call: ComponentCall) -> bytes:
@@ -74,17 +74,17 @@ class _Unconnected:
     in_process = True
     is_reachable = False
 
-    def ask(self, _attempts: Sequence[Attempt], _request: "Request[A]", **_: bool) -> "Future[A]":
+    def ask[A](self, _attempts: Sequence[Attempt], _request: Request[A], **_: bool) -> Future[A]:
         """Refuse the request."""
         raise NotPossible("send a request from", "this call", "not connected to a scheduler")
 
     ask_async = ask
 
-    def wait_in_slot(self, _attempts: Sequence[Attempt], **_: bool) -> "Future[None]":
+    def wait_in_slot(self, _attempts: Sequence[Attempt], **_: bool) -> Future[None]:
         """Do nothing."""
         return Future()
 
-    def result_of(self, future: "Future[A]") -> "A":
+    def result_of[A](self, future: Future[A]) -> A:
         """Block until a request is answered."""
         return future.result()
 
@@ -115,11 +115,11 @@ class Answer(msgspec.Struct, array_like=True, tag=1):
     error: EncodedError | None = None
 
     @classmethod
-    def failed(cls, request_id: int, error: BaseException) -> "Answer":
+    def failed(cls, request_id: int, error: BaseException) -> Answer:
         """Return the answer that raises `error` in the caller."""
         return cls(request_id, error=encode_error(error))
 
-    def settle(self, future: "Future[Any] | asyncio.Future[Any]", kind: "type[Request[Any]]") -> None:
+    def settle(self, future: Future[Any] | asyncio.Future[Any], kind: type[Request[Any]]) -> None:
         """Complete the future of a request of class `kind`, unless it was cancelled."""
         is_awaited = future.set_running_or_notify_cancel() if isinstance(future, Future) else not future.done()
         if not is_awaited:
@@ -133,14 +133,14 @@ class Answer(msgspec.Struct, array_like=True, tag=1):
             future.set_exception(InvalidInput("answer", f"{error}; use the same version of WSAIOS everywhere"))
 
 
-def encoded_request(request: "Request[Any]") -> bytes:
+def encoded_request(request: Request[Any]) -> bytes:
     """Validate and encode a request. Raises `InvalidInput`."""
     from wsaios.scheduler.api import messages  # noqa: PLC0415  # it would slow the start of every worker process
 
     return messages.encode_request(request)
 
 
-def decoded_request(data: bytes) -> "Request[Any]":
+def decoded_request(data: bytes) -> Request[Any]:
     """Decode a request. Raises `InvalidInput`."""
     try:
         request: Request[Any] = _decoder(None).decode(data)
@@ -155,7 +155,7 @@ def refuse_fork(what: str) -> NotPossible:
 
 
 @cache
-def _decoder(kind: "type[Request[Any]] | None") -> "msgspec.msgpack.Decoder[Any]":
+def _decoder(kind: type[Request[Any]] | None) -> msgspec.msgpack.Decoder[Any]:
     """Return the decoder for the answers to one class of request, or with None for all requests."""
     from wsaios.scheduler import requests  # noqa: PLC0415  # as in `encoded_request`
     from wsaios.scheduler.api import messages  # noqa: PLC0415

@@ -3,12 +3,9 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class Mailbox(Generic[T]):
+class Mailbox[T]:
     """A thread-safe queue that calls `deliver` on the event loop for each posted item, in order.
 
     `after` is called once per wake-up, after the deliveries. `items` holds what has not been delivered yet.

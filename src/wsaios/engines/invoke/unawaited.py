@@ -9,15 +9,11 @@ from collections.abc import Callable, Coroutine, Mapping
 from contextvars import ContextVar
 from functools import wraps
 from itertools import filterfalse
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from wsaios.engines.invoke.blocking import is_on_event_loop
 from wsaios.engines.invoke.verdicts import GiveUp
 
-if TYPE_CHECKING:
-    from types import FunctionType
-
-F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 _Created = dict[Coroutine[Any, Any, Any], tuple[str, str]]
 _CREATED: Final[ContextVar[_Created | None]] = ContextVar("wsaios_coroutines", default=None)
 """The coroutines that the running plain handler has created, each with the names of its object and its method."""
@@ -77,7 +73,7 @@ def watch(coroutine: Coroutine[Any, Any, Any], owner: str, method: str) -> None:
     created[coroutine] = (owner, method)
 
 
-def watched(method: F) -> F:
+def watched[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
     """Decorate a coroutine method so that its coroutines are watched. Its class names itself in `_watched_as`."""
 
     @wraps(method)
@@ -87,13 +83,7 @@ def watched(method: F) -> F:
         return coroutine
 
     # Libraries and `unittest.mock` inspect a function to decide whether to await its result.
-    if sys.version_info >= (3, 12):
-        inspect.markcoroutinefunction(call)
-    else:
-        # In Python 3.11 `inspect` reads only this flag, which does not change how the function runs.
-        function = cast("FunctionType", call)
-        function.__code__ = function.__code__.replace(co_flags=function.__code__.co_flags | inspect.CO_COROUTINE)
-    return cast("F", call)
+    return cast("F", inspect.markcoroutinefunction(call))
 
 
 def _check_none_dropped(created: _Created) -> None:

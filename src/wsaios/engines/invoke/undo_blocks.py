@@ -17,10 +17,10 @@ class _Block:
     ``on_cancel(…)`` looks as if it registered a callback, and nothing else would show that it has stored nothing.
     """
 
-    _undo: "StepRecord"
+    _undo: StepRecord
 
     def __init__(
-        self, journal: "Journal", name: str, handler: NameOrFunction, arguments: Arguments, options: Mapping[str, Any]
+        self, journal: Journal, name: str, handler: NameOrFunction, arguments: Arguments, options: Mapping[str, Any]
     ) -> None:
         self._journal = journal
         self._name = name

@@ -21,7 +21,7 @@ class BlockedCalls:
         self._changes = tracker.mailbox(self._change)
         self._with_extra_slot: set[Execution] = set()
 
-    def begin(self, key: Key, *, for_model: bool) -> "Future[None]":
+    def begin(self, key: Key, *, for_model: bool) -> Future[None]:
         """Record a wait of an attempt, which lasts until the returned future is cancelled."""
         wait = Future[None]()
         if (run := self._tracker.running.get(key)) is not None:

@@ -18,7 +18,7 @@ from wsaios.engines.local.tracker import Tracker
 from wsaios.kernel.ports.component_calls import ComponentCall
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.scheduler.api.calls import CallDispatcher
-from wsaios.scheduler.requests import A, AwaitStep, CallComponent, ParkCall, Request, ResumeCall
+from wsaios.scheduler.requests import AwaitStep, CallComponent, ParkCall, Request, ResumeCall
 
 
 class LocalLeader(Leader):
@@ -46,7 +46,7 @@ class LocalLeader(Leader):
         """Whether this is the process that runs the calls, and not a fork of it."""
         return not self._tracker.is_forked
 
-    def ask(self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> Future[A]:
+    def ask[A](self, attempts: Sequence[Attempt], request: Request[A], *, keeps_slot: bool = False) -> Future[A]:
         """Send a request to the dispatcher."""
         self._tracker.check_usable("this call's context")
         if (refusal := self._parking.refusal(request)) is not None:
@@ -63,7 +63,7 @@ class LocalLeader(Leader):
             future.add_done_callback(lambda _: self._blocked.track_wait(run, waiting=False))
         return future
 
-    def ask_async(
+    def ask_async[A](
         self,
         attempts: Sequence[Attempt],
         request: Request[A],
@@ -105,11 +105,11 @@ class LocalLeader(Leader):
         loop.call_soon(start)
         return answer
 
-    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> "Future[None]":
+    def wait_in_slot(self, attempts: Sequence[Attempt], *, for_model: bool) -> Future[None]:
         """Report that the call waits, until the returned future is cancelled."""
         return self._blocked.begin((attempts[0].task, attempts[0].fence), for_model=for_model)
 
-    def result_of(self, future: Future[A]) -> A:
+    def result_of[A](self, future: Future[A]) -> A:
         """Block until a request is answered."""
         return future.result()
 

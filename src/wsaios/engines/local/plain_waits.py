@@ -35,14 +35,14 @@ class PlainWaits:
         self._warned: set[str] = set()
         self._checks: dict[str, asyncio.Task[None]] = {}
 
-    def release_slot(self, key: Key, request: Request[Any], until: "Future[Any]") -> None:
+    def release_slot(self, key: Key, request: Request[Any], until: Future[Any]) -> None:
         """Release the slot of an attempt until the future is done, unless it is a coroutine's. Any thread may call."""
         run = self._tracker.running.get(key)
         if run is not None and isinstance(run.lane, ThreadLane | ProcessLane):
             self._changes.post((run, request, until))
             until.add_done_callback(lambda _: self._changes.post((None, request, until)))
 
-    def _change(self, change: "tuple[Execution | None, Request[Any], Future[Any]]") -> None:
+    def _change(self, change: tuple[Execution | None, Request[Any], Future[Any]]) -> None:
         run, request, until = change
         if run is not None:
             if run.open_waits or self._waiting[run.lane] < _MAX_WAITING.get(type(run.lane), 0):

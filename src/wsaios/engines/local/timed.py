@@ -33,5 +33,5 @@ class Timed(Coroutine[Any, Any, None]):
         """Close the wrapped coroutine."""
         self._inner.close()
 
-    def __await__(self) -> Generator[Any, Any, None]:
+    def __await__(self) -> Generator[Any, Any]:
         return self._inner.__await__()

@@ -19,7 +19,7 @@ def parse_retry_after(value: str, now_s: float) -> float | None:
         return min(float(number[1]), MAX_WAIT_S)
     try:
         until = parsedate_to_datetime(value)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     if until.tzinfo is None:
         until = until.replace(tzinfo=UTC)

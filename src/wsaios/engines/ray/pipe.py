@@ -1,7 +1,7 @@
 """The messages between a scheduler and its Ray driver process."""
 
 import asyncio
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -71,10 +71,9 @@ class Problem(msgspec.Struct, tag=True):
 
 ToDriver = Setup | Resize | Relay | Lost
 FromDriver = Relay | Ready | Gone | Stalled | Problem
-M = TypeVar("M")
 
 
-class Pipe(Generic[M]):
+class Pipe[M]:
     """One end of a stream of messages, each preceded by its length."""
 
     def __init__(
@@ -95,5 +94,5 @@ class Pipe(Generic[M]):
         try:
             length = int.from_bytes(await self._reader.readexactly(_LENGTH_BYTES))
             return self._decoder.decode(await self._reader.readexactly(length))
-        except (EOFError, OSError):
+        except EOFError, OSError:
             return None

@@ -23,7 +23,7 @@ def worse_versions(work: Work, workers: Sequence[Capacity]) -> frozenset[str]:
             versions.append(schema)
     try:
         counts = [_Version(schema).misfits_of(work) for schema in versions]
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         # The payload is not an object, or the user has given the handler a schema of another form.
         return frozenset()
     return frozenset(worker for worker, schema in schemas.items() if counts[versions.index(schema)] > min(counts))

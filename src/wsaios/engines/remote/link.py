@@ -1,12 +1,9 @@
 """Exactly-once, ordered delivery over a transport that may lose or repeat messages (go-back-N)."""
 
 from collections import deque
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class Link(Generic[T]):
+class Link[T]:
     """One side's state of a session: the messages that it may have to send again, and how many it has received."""
 
     def __init__(self) -> None:

@@ -24,5 +24,5 @@ def gpu() -> float | None:
     try:
         done = subprocess.run([program, *_QUERY], capture_output=True, check=True, timeout=_QUERY_S)  # noqa: S603
         return fmean(map(float, done.stdout.split())) / 100
-    except (OSError, ValueError, subprocess.SubprocessError):
+    except OSError, ValueError, subprocess.SubprocessError:
         return None

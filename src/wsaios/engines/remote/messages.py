@@ -3,7 +3,7 @@
 import hmac
 from collections.abc import Sequence
 from itertools import groupby
-from typing import Annotated, Any, Final, Generic, TypeVar, get_args
+from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
@@ -178,12 +178,11 @@ class Notice(Envelope, array_like=True):
     more: Sequence[Joined | Reports] = ()
 
 
-M = TypeVar("M", Command, Notice)
 _ENCODER: Final = msgspec.msgpack.Encoder()
 _REPORTS: Final = {kind.__name__: msgspec.msgpack.Decoder(list[kind]) for kind in get_args(Report)}  # type: ignore[valid-type]
 
 
-class Codec(Generic[M]):
+class Codec[M: (Command, Notice)]:
     """Signs and encodes a lane's messages, and decodes those of class `incoming`. `dropped` counts the invalid ones."""
 
     def __init__(self, lane: str, secret: bytes, incoming: type[M], warn: Warn) -> None:

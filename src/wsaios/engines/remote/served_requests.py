@@ -66,7 +66,7 @@ class ServedRequests:
             elif task.done():
                 self._finished(request_id, task)
 
-    def _finished(self, request_id: int, task: "asyncio.Task[Answer | None]") -> None:
+    def _finished(self, request_id: int, task: asyncio.Task[Answer | None]) -> None:
         if self._tasks.get(request_id) is not task:
             return
         if task.cancelled() or (answer := task.result()) is None:

@@ -29,6 +29,6 @@ def exit_notice(worker: str) -> Notice:
     return Notice(worker, "", (0, 0), 0, 0, Heartbeat(Registration(1, {}), Load(), "stopped", 0, 0, 0, hears=False))
 
 
-def is_frozen(process: "psutil.Process") -> bool:
+def is_frozen(process: psutil.Process) -> bool:
     """Return whether a process is stopped by a signal or a debugger, so that its calls make no progress."""
     return process.status() in {"stopped", "tracing-stop"}

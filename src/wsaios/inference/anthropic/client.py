@@ -45,13 +45,13 @@ class MessagesClient(HttpClient):
         """Send a request and return the translated response."""
         return await self._whole(server, body, *self._prepared(server, path, body))
 
-    def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
+    def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Send a request and yield the translated chunks, then None if the answer has ended."""
         translation, _ = self._prepared(server, path, body)
         native = NativeEvents(server.key) if body.get(NATIVE_REQUEST) else None
         return self._chunks(server, body, translation, native)
 
-    async def preview_events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
+    async def preview_events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Yield chunks, but share the prompt cache as `post` does. An answer that may need cleaning up comes whole."""
         translation, prefix = self._prepared(server, path, body)
         if translation.demands.answer is not None:
@@ -85,7 +85,7 @@ class MessagesClient(HttpClient):
         body: Mapping[str, Any],
         translation: Translation,
         native: NativeEvents | JoinedMessage | None,
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         request = translation.request | {"stream": True}
         chunks = ChatChunks(int(time.time()), translation.demands.instruction, with_tools="tools" in request)
         async with aclosing(super().events(server, _MESSAGES, request)) as events:

@@ -65,7 +65,7 @@ class AnthropicModel(OpenAiModel):
         except InvalidRequest as error:
             raise InvalidInput(field, str(error)) from None
 
-    def _new_client(self) -> "HttpClient":
+    def _new_client(self) -> HttpClient:
         from wsaios.inference.anthropic.client import MessagesClient  # noqa: PLC0415  # aiohttp is slow to import
 
         return MessagesClient(self._timeout_s, self.on_allowance)

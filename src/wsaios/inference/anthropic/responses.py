@@ -2,7 +2,7 @@
 
 from collections import Counter
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -12,7 +12,6 @@ from wsaios.inference.openai.token_counts import BY_MODEL
 from wsaios.kernel.codec.foreign_json import decode_foreign
 from wsaios.kernel.ports.model import UnusableAnswer
 
-T = TypeVar("T")
 _FINISH_REASONS: Final = {
     "end_turn": "stop",
     "stop_sequence": "stop",
@@ -261,7 +260,7 @@ def _with_iterations(usage: _Usage) -> _Usage:
         for iteration in iterations:
             cache_writes += Counter(iteration.cache_creation)
         cache_writes |= Counter(usage.cache_creation)
-    except (msgspec.ValidationError, TypeError):
+    except msgspec.ValidationError, TypeError:
         # Malformed counts must not spoil an answer that is paid for.
         return msgspec.structs.replace(usage, iterations=None)
     # The operators of a Counter drop counts of zero, which a client may read.
@@ -291,7 +290,7 @@ def _input_usage(usage: _Usage | None) -> dict[str, Any]:
     return fields and fields | {"usage": {name: count for name, count in fields["usage"].items() if name in _OF_INPUT}}
 
 
-def _convert(document: object, kind: type[T]) -> T:
+def _convert[T](document: object, kind: type[T]) -> T:
     try:
         return msgspec.convert(document, kind)
     except msgspec.ValidationError as error:

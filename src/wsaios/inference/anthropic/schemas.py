@@ -84,7 +84,7 @@ def enforceable(schema: object) -> dict[str, Any] | None:
     """
     try:
         return _reduced(schema)
-    except (_Unenforceable, RecursionError):
+    except _Unenforceable, RecursionError:
         return None
 
 

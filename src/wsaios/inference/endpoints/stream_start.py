@@ -5,13 +5,12 @@ Claude often reports an overload right after ``message_start``, before any part 
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
-Piece = TypeVar("Piece")
 _OPENING_EVENTS: Final = ("response.created", "response.in_progress")
 
 
-class StreamStart(Generic[Piece]):
+class StreamStart[Piece]:
     """Passes pieces to `deliver`. Empty ones at the start wait for the answer, but at most for `hold_s` seconds."""
 
     def __init__(self, deliver: Callable[[Piece], None], hold_s: float) -> None:

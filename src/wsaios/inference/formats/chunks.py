@@ -10,7 +10,7 @@ from wsaios.inference.formats.responses_api.events import EventWriter
 
 def stream_writer(
     emit: Callable[[dict[str, Any]], None], url: str, body: dict[str, Any], *, model: str, unique: str, created_s: int
-) -> "ChunkWriter | EventWriter":
+) -> ChunkWriter | EventWriter:
     """Return the writer for the stream of a request to `url`. `emit` must encode each chunk at once."""
     if url == RESPONSES:
         return EventWriter(emit, body, model=model, unique=unique, created_s=created_s)

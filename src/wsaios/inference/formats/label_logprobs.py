@@ -22,7 +22,7 @@ def label_logprobs(logprobs: Any, label: str, labels: Collection[str]) -> Any:
     try:
         tokens = logprobs.get("tokens") or [entry["token"] for entry in logprobs["content"]]
         texts = [" " if _SPECIAL_TOKEN.fullmatch(token) else token for token in tokens]
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         return logprobs
     text = "".join(texts)
     words = r"\s+".join(map(re.escape, label.split()))

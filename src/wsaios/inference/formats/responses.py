@@ -109,6 +109,6 @@ def _vector(value: Any, *, packed: bool) -> Any:
     """Return a vector as it is, or as little-endian float32 in base64."""
     try:
         data = struct.pack(f"<{len(value)}f", *value)
-    except (TypeError, OverflowError, struct.error):
+    except TypeError, OverflowError, struct.error:
         raise UnusableAnswer("the model must return a list of numbers") from None
     return base64.b64encode(data).decode() if packed else value

@@ -1,7 +1,7 @@
 """The OpenAI request parameters that local models accept."""
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -65,10 +65,7 @@ class EmbeddingParams(msgspec.Struct, frozen=True):
     dimensions: _Count | None = None
 
 
-P = TypeVar("P", GenerationParams, ClassificationParams, EmbeddingParams)
-
-
-def parse(params: Mapping[str, Any], kind: type[P]) -> P:
+def parse[P: (GenerationParams, ClassificationParams, EmbeddingParams)](params: Mapping[str, Any], kind: type[P]) -> P:
     """Validate a request's parameters, and ignore those that ask for nothing. Raises `InvalidRequest`."""
     given = effective_params(params)
     if unknown := given.keys() - kind.__struct_fields__:

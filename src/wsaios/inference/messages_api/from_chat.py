@@ -80,7 +80,7 @@ class TranslatedAnswer:
                 self.message["usage"] = _usage_of(usage)
             if choices := chunk.get("choices"):
                 self._add_choice(choices[0])
-        except (AttributeError, LookupError, TypeError):
+        except AttributeError, LookupError, TypeError:
             raise UnusableAnswer("the response is not in the OpenAI format: a field has a wrong type") from None
         return self._take_events()
 
@@ -180,7 +180,7 @@ class TranslatedAnswer:
         text = "".join(call.arguments).strip() or ("{}" if is_whole else "")
         try:
             arguments = decode_foreign(text, dict)
-        except (msgspec.MsgspecError, RecursionError):
+        except msgspec.MsgspecError, RecursionError:
             if not is_whole:
                 return
             # Clients retry the status 502 of a whole answer, but an error in a stream ends an agent's run.

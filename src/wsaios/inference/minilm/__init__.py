@@ -6,8 +6,6 @@ Digests and stored settings include the modules of classes, so `MiniLm` is defin
 stays outside. So do `inference.models` and `inference.weights`, which users import and which need no NumPy.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import unicodedata

@@ -1,11 +1,9 @@
 """A BERT encoder in NumPy. It multiplies rows one by one for repeatable vectors, or together for speed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,8 +16,8 @@ _STEP: Final = 4
 _GELU_TOKENS: Final = 16
 WORDS: Final = "embeddings.word_embeddings.weight"
 
-Floats: TypeAlias = NDArray[np.float32]
-Ids: TypeAlias = NDArray[np.int64]
+type Floats = NDArray[np.float32]
+type Ids = NDArray[np.int64]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """The GELU activation function for NumPy, which has no `erf`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

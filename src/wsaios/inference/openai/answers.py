@@ -5,7 +5,7 @@ import struct
 from collections.abc import Sequence
 from http import HTTPStatus
 from itertools import accumulate, pairwise
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -18,7 +18,6 @@ from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
-T = TypeVar("T")
 _FLOAT32_BYTES: Final = 4
 _VERSION_CHARS: Final = 200
 _EXPLAINED: Final = frozenset({Ending.TOOL_CALL, Ending.CUT_OFF, Ending.REFUSED})
@@ -218,7 +217,7 @@ def _numbers(vector: list[float] | str) -> list[float]:
     try:
         data = base64.b64decode(vector, validate=True)
         return list(struct.unpack(f"<{len(data) // _FLOAT32_BYTES}f", data))
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return []
 
 
@@ -235,7 +234,7 @@ def _paid(document: object) -> ModelOutput | None:
     return None if output.input_tokens is None else output
 
 
-def _convert(document: object, kind: type[T]) -> T:
+def _convert[T](document: object, kind: type[T]) -> T:
     try:
         return msgspec.convert(document, kind)
     except msgspec.ValidationError as error:

@@ -103,10 +103,10 @@ class HttpClient:
                 timeout=aiohttp.ClientTimeout(total=min(_LIST_MODELS_S, self._timeout_s)),
             ) as response:
                 return await response.read() if response.status < NOT_SUCCESSFUL else b""
-        except (aiohttp.ClientError, TimeoutError):
+        except aiohttp.ClientError, TimeoutError:
             return b""
 
-    async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
+    async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Send a request and yield each decoded server-sent event, then None if the stream is known to be complete.
 
         Raises:
@@ -142,7 +142,7 @@ class HttpClient:
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
 
-    def preview_events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
+    def preview_events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Yield the `events` of a request that must cost and answer the same as with `post`."""
         return self.events(server, path, body)
 

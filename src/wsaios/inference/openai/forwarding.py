@@ -39,7 +39,7 @@ class Forwarder:
     """
 
     def __init__(
-        self, client: "HttpClient", streams: CountedStreams, responses: ResponsesApi, adapters: Adapters, warn: Warn
+        self, client: HttpClient, streams: CountedStreams, responses: ResponsesApi, adapters: Adapters, warn: Warn
     ) -> None:
         self._adapters = adapters
         self._client = client

@@ -86,7 +86,7 @@ def event_of(server: Server, response: aiohttp.ClientResponse, data: bytes) -> d
     if b'"error"' not in data:
         try:
             return _with_usage(_decode_object(data))
-        except (msgspec.MsgspecError, UnicodeDecodeError):
+        except msgspec.MsgspecError, UnicodeDecodeError:
             pass
     return _with_usage(document_of(server, response, data))
 

@@ -69,7 +69,7 @@ class RunningJob:
         self.creation: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
 
     @classmethod
-    def of_lines(cls, host: Host, job: Job, lines: Sequence[Line]) -> "RunningJob":
+    def of_lines(cls, host: Host, job: Job, lines: Sequence[Line]) -> RunningJob:
         """Return a job that has just been stored, for `run` with the same lines."""
         return cls(host, job, sent_rows(lines))
 

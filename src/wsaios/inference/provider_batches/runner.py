@@ -110,7 +110,7 @@ class ProviderBatchRunner:
                     break
                 except NotRunning:
                     raise
-                except (LedgerUnavailable, Unacknowledged):
+                except LedgerUnavailable, Unacknowledged:
                     await host.sleep(FIRST_POLL_S)
             refs = {row.ref for running in self._jobs.values() for row in running.sent.rows}
             await host.act(AdoptRows(refs.union(*(sender.refs for sender in self._senders.values()))))
@@ -150,7 +150,7 @@ class ProviderBatchRunner:
         self._jobs[token] = running
         self._spawn(running.run(lines)).add_done_callback(lambda _: self._jobs.pop(token, None))
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work, name="wsaios-provider-batch")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -32,7 +32,7 @@ _HELPERS: Final = 4
 _START: Final = "import sys; sys.path += sys.argv[1:]; import wsaios.inference.serving.answer_helper as h; h.main()"
 _STOPPED: Final = (-15, -9)
 """The exit statuses after SIGTERM and SIGKILL."""
-_idle: list["subprocess.Popen[bytes]"] = []
+_idle: list[subprocess.Popen[bytes]] = []
 
 
 class TooCostly(Exception):
@@ -79,7 +79,7 @@ async def still_fits(value: object, schema: dict[str, Any] | None) -> bool:
     if schema is not None:
         try:
             await checked_answer(msgspec.json.encode(value).decode(), schema, cut_off=False)
-        except (Mismatch, TooCostly):
+        except Mismatch, TooCostly:
             return False
     return True
 
@@ -133,7 +133,7 @@ def _ask(request: bytes, *, again: bool = True) -> bytes:
     return _ask(request, again=False) if was_stopped and again else reply
 
 
-def _take_helper() -> "subprocess.Popen[bytes]":
+def _take_helper() -> subprocess.Popen[bytes]:
     with suppress(IndexError):
         while (helper := _idle.pop()).poll() is not None:
             _end(helper)
@@ -141,7 +141,7 @@ def _take_helper() -> "subprocess.Popen[bytes]":
     return _start_helper()
 
 
-def _start_helper() -> "subprocess.Popen[bytes]":
+def _start_helper() -> subprocess.Popen[bytes]:
     # Notebooks and serverless runtimes add the folders of their packages to `sys.path` after Python has started.
     # The folders go last, so that a user's file cannot replace a standard module.
     command = [sys.executable or "", "-P", "-c", _START, *map(str, sys.path)]
@@ -156,7 +156,7 @@ def _start_helper() -> "subprocess.Popen[bytes]":
     return helper
 
 
-def _end(helper: "subprocess.Popen[bytes]") -> None:
+def _end(helper: subprocess.Popen[bytes]) -> None:
     with suppress(OSError), helper:
         helper.kill()
 

@@ -79,7 +79,7 @@ class _Cost(NamedTuple):
     input: float = 0.0
     output: float = 0.0
 
-    def plus(self, other: "_Cost", times: float = 1.0) -> "_Cost":
+    def plus(self, other: _Cost, times: float = 1.0) -> _Cost:
         return _Cost(self.input + other.input * times, self.output + other.output * times)
 
 

@@ -255,7 +255,7 @@ def safe_count(tokens: int | None) -> int:
     """Return a count that is safe to store and to sum, whatever a server or a user's class reported."""
     try:
         return min(max(int(tokens), 0), _MAX_TOKENS) if tokens else 0
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return 0
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 
@@ -58,7 +58,6 @@ from wsaios.kernel.ports.log import Log
 from wsaios.kernel.reports.views import EndpointOutages
 from wsaios.scheduler.api.records import Records
 
-_Keyed = TypeVar("_Keyed", ModelConfig, EndpointConfig)
 _SERVER_BACKENDS: Final = {OPENAI: OpenAiModel, ANTHROPIC: AnthropicModel, SYSTEM_ONE: SystemOneModel}
 _SHORT_FORMS: Final = (*(f"{backend}:" for backend in ON_SERVER), LOCAL_FORM)
 _IDLE_POLL_S: Final = 0.2
@@ -136,7 +135,7 @@ def completed(name: str, model: ModelConfig, config: Config) -> ModelConfig:
     return msgspec.structs.replace(model, price=own_price(name, model, config))
 
 
-def _with_key_path(settings: _Keyed, folder: Path) -> _Keyed:
+def _with_key_path[Keyed: (ModelConfig, EndpointConfig)](settings: Keyed, folder: Path) -> Keyed:
     """Return settings whose key file, or whose key command's program if it is a path, is relative to `folder`."""
 
     def whole(path: str) -> str:
@@ -376,7 +375,7 @@ class Models:
     def _own_prices(self) -> list[Price | None]:
         return [*self.config.own_prices, *(model.config.price for model in self.served.values())]
 
-    async def _unload_when_idle(self, model: ServedModel, preloading: "asyncio.Task[None] | None") -> None:
+    async def _unload_when_idle(self, model: ServedModel, preloading: asyncio.Task[None] | None) -> None:
         if preloading is not None:
             preloading.cancel()
         # The first pause lets calls begin that the engine has already accepted.

@@ -1,7 +1,7 @@
 """Decide what becomes of a model's answer: a result, a failure, or another attempt. This holds for every backend."""
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -19,7 +19,6 @@ from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, 
 
 _THINKING_CHARS: Final = 1 << 20
 _MAX_WARNINGS: Final = 10
-_A = TypeVar("_A", bound=Answer)
 
 
 class _Unusable(GiveUp):
@@ -85,7 +84,7 @@ def is_text_without_limit(given: ModelInput) -> bool:
     return not has_limit and given.schema is None and given.request is None
 
 
-def with_cut_off_mark(answer: _A) -> _A | ModelOutput:
+def with_cut_off_mark[A: Answer](answer: A) -> A | ModelOutput:
     """Return the answer to an input that `is_text_without_limit`, with `Origin.cut_off` if that applies."""
     if not isinstance(answer, ModelOutput) or ending_of(answer) != Ending.CUT_OFF:
         return answer

@@ -114,7 +114,7 @@ class WorkerModel(Instance):
         (reply,) = [message async for message in self._ask(Run(next(self._numbers), method, list(inputs)))]
         return _outputs_of(reply)
 
-    async def _ask(self, request: Load | Run) -> AsyncGenerator[Reply, None]:
+    async def _ask(self, request: Load | Run) -> AsyncGenerator[Reply]:
         """Send a request and yield its replies. If the caller leaves before the last, cancel the request."""
         if self._reading.done():
             raise self._crash()
@@ -165,7 +165,7 @@ class WorkerModel(Instance):
         return ModelCrashed(f"the worker process of the model {self._name} {how}{hint}")
 
 
-def _start(descriptor: int) -> "subprocess.Popen[bytes]":
+def _start(descriptor: int) -> subprocess.Popen[bytes]:
     boot = json.dumps([[str(folder) for folder in sys.path], descriptor, os.getpid()])
     # Its output must not mix with a command's results.
     return subprocess.Popen(  # noqa: S603  # runs this interpreter with fixed arguments

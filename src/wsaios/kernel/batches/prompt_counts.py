@@ -71,7 +71,7 @@ class _Counts(NamedTuple):
         tokens = min(self.highest, self.shortest_bytes / self.min_token_bytes)
         return tokens * self.max_token_bytes * _MARGIN
 
-    def including(self, tokens: int, size_bytes: int) -> "_Counts":
+    def including(self, tokens: int, size_bytes: int) -> _Counts:
         """Return the counts with one more prompt. Its size is 0 if it was not measured."""
         counts = self._replace(lowest=tokens) if tokens < self.lowest else self
         if tokens < self.highest or not size_bytes:
@@ -86,7 +86,7 @@ class _Counts(NamedTuple):
         counts = counts.with_whole(self.highest, self.shortest_bytes).with_whole(self.highest, self.longest_bytes)
         return counts._replace(highest=tokens, shortest_bytes=size_bytes, longest_bytes=size_bytes)
 
-    def with_whole(self, tokens: int, size_bytes: int) -> "_Counts":
+    def with_whole(self, tokens: int, size_bytes: int) -> _Counts:
         """Return the counts with a range of bytes per token that covers a prompt below the highest count."""
         if not size_bytes or tokens == self.earlier_limit:
             return self

@@ -20,7 +20,7 @@ def decode_foreign(data: bytes | str, kind: Any = Any) -> Any:
     """Decode JSON, with U+FFFD for each half of a pair and each byte that is not UTF-8. Raises `MsgspecError`."""
     try:
         return msgspec.json.decode(data, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         encoded = data.encode() if isinstance(data, str) else data
         return msgspec.json.decode(_ESCAPE.sub(_replace_half, encoded).decode(errors="replace"), type=kind)
 

@@ -28,8 +28,8 @@ class Hint(NamedTuple):
     module: str
     name: str
     unset: tuple[str, ...]
-    fields: "dict[str, Hint]"
-    items: "list[Hint]"
+    fields: dict[str, Hint]
+    items: list[Hint]
 
 
 NO_HINT: Final = Hint("", "", (), {}, [])
@@ -82,7 +82,7 @@ def decode_hints(data: bytes) -> Hint:
             fields = {key: hints[number] for key, number in entry.fields}
             items = [hints[number] for number in entry.items]
             hints.append(Hint(entry.module, entry.name, entry.unset, fields, items))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return NO_HINT
     return hints[-1]
 

@@ -61,12 +61,8 @@ def json_type_name(value: object) -> str:
 def _usual_mistake(text: str, reason: str, position: int) -> JsonFault | None:
     """Name the mistake at `position`, if it is one that people often make in JSON that they write by hand."""
     rest = text[position : position + 8]
-    before = text[:position].rstrip()
-    # Python 3.13 and later point at the comma, earlier versions at the bracket.
     if "trailing comma" in reason:
         return JsonFault(_TRAILING_COMMA, position)
-    if before.endswith(",") and rest.startswith(("]", "}")):
-        return JsonFault(_TRAILING_COMMA, len(before) - 1)
     mistake = next((said for starts, said in _MISTAKES.items() if rest.startswith(starts)), None)
     return None if mistake is None or "escape" in reason else JsonFault(mistake, position)
 

@@ -4,7 +4,7 @@ from itertools import accumulate
 from typing import Final
 
 MAX_DECODED_DEPTH: Final = 1000
-"""The deepest nesting that is decoded. The decoders' own limit is lower on Python 3.11, and far higher on 3.14."""
+"""The deepest nesting that is decoded. The decoders' own limit depends on the stack, and is far higher."""
 
 _NOT_BRACKETS: Final = bytes(set(range(256)) - set(b"[]{}"))
 _DEPTH_CHANGE: Final = dict(zip(b"[{]}", (1, 1, -1, -1), strict=True))

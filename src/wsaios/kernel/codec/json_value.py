@@ -66,7 +66,7 @@ def bounded(value: JsonValue, where: str) -> JsonValue:
 def _builtin(value: object, where: str) -> object:
     try:
         return to_builtin(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         reason = f"{type(value).__name__} is not a JSON value; use str, int, float, bool, None, list or dict"
         raise InvalidInput(where, reason) from None
 
@@ -111,5 +111,5 @@ def same(one: JsonValue, other: JsonValue) -> bool:
     if isinstance(one, dict) and isinstance(other, dict):
         return one.keys() == other.keys() and all(same(item, other[key]) for key, item in one.items())
     if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(same, one, other))
+        return len(one) == len(other) and all(map(same, one, other, strict=True))
     return one == other

@@ -124,7 +124,7 @@ def _matches(value: Any, plain: Any) -> bool:
     if isinstance(value, dict) and isinstance(plain, dict):
         return all(_matches(value[key], plain[key]) for key in value.keys() & plain.keys())
     if isinstance(value, list | tuple) and isinstance(plain, list):
-        return len(value) == len(plain) and all(map(_matches, value, plain))
+        return len(value) == len(plain) and all(map(_matches, value, plain, strict=True))
     try:
         return isinstance(value, set | frozenset) or msgspec.to_builtins(value) == plain
     except TypeError:  # only its library knows its JSON form

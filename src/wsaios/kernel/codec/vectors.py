@@ -66,7 +66,7 @@ def packed(text: bytes) -> bytes:
     try:
         numbers = _decode(written)
         data = struct.pack(f"<{len(numbers)}f", *numbers)
-    except (msgspec.MsgspecError, OverflowError):
+    except msgspec.MsgspecError, OverflowError:
         return text
     digits = _digits_of(numbers, data)
     if digits is None or msgspec.json.encode(numbers) != written:

@@ -44,18 +44,18 @@ class Lineage(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, 
     micro_batched: tuple[tuple[str, str], ...] = ()
     spared_from: str = ""
 
-    def below(self, name: str, *, capped: bool) -> "Lineage":
+    def below(self, name: str, *, capped: bool) -> Lineage:
         """Return the lineage of what the work `name` starts, if this is the lineage of that work."""
         above = (*self.above, name)
         if len(above) > 2 * _KEPT_ANCESTORS:
             above = above[:_KEPT_ANCESTORS] + above[-_KEPT_ANCESTORS:]
         return Lineage(above, (*self.accounts, name) if capped else self.accounts, self.micro_batched, self.spared_from)
 
-    def marked(self, spared_from: str) -> "Lineage":
+    def marked(self, spared_from: str) -> Lineage:
         """Return this lineage with another `spared_from`."""
         return msgspec.structs.replace(self, spared_from=spared_from)
 
-    def below_micro_batch(self, tasks: Iterable[str]) -> "Lineage":
+    def below_micro_batch(self, tasks: Iterable[str]) -> Lineage:
         """Return the lineage of what a micro-batch starts, if this is what the lineages of its tasks have in common."""
         if not self.above:
             return self

@@ -120,7 +120,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     margin: float | None = None
     label_warning: str = ""
 
-    def __add__(self, later: "Spend") -> "Spend":
+    def __add__(self, later: Spend) -> Spend:
         return Spend(
             self.calls + later.calls,
             self.input_tokens + later.input_tokens,
@@ -246,13 +246,13 @@ class Cap(msgspec.Struct, frozen=True):
     period: str | None = None
 
     @classmethod
-    def of(cls, tokens: int | None, cost: float | None, period: str | None = None) -> "Cap | None":
+    def of(cls, tokens: int | None, cost: float | None, period: str | None = None) -> Cap | None:
         """Return the cap for these amounts, or None if neither is given."""
         if tokens is None and cost is None:
             return None
         return cls(tokens, None if cost is None else round(min(cost, _MAX_COST) * BILLION), period)
 
-    def minus(self, spent: Spend) -> "Cap":
+    def minus(self, spent: Spend) -> Cap:
         """Return what is left of the cap, which may be less than nothing."""
         tokens = None if self.tokens is None else self.tokens - spent.tokens
         return Cap(tokens, None if self.nanocost is None else self.nanocost - spent.nanocost, self.period)

@@ -132,7 +132,7 @@ class StepRecord(msgspec.Struct, array_like=True, gc=False):
         self.started_us = min(self.started_us or now_us, now_us)
         self.ended_us = now_us
 
-    def to_ask_again(self) -> "StepRecord":
+    def to_ask_again(self) -> StepRecord:
         """Return the record with which a call that has succeeded starts again, and gets a new answer."""
         return StepRecord(self.name, self.kind, "cancelled", self.started_us, replaces=self.child)
 

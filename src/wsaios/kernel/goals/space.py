@@ -54,7 +54,7 @@ class Range(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         value = min(self.high, max(self.low, value))
         return round(value) if self.integer else float(value)
 
-    def within(self, low: float | None, high: float | None) -> "Range | None":
+    def within(self, low: float | None, high: float | None) -> Range | None:
         """Return the part of the range between two bounds, or None if it is empty. A bound of None is open."""
         low = max(self.low, -math.inf if low is None else low)
         high = min(self.high, math.inf if high is None else high)

@@ -19,7 +19,7 @@ class TraceContext(NamedTuple):
         """The value of the ``traceparent`` header."""
         return f"00-{self.trace_id:032x}-{self.span_id:016x}-{self.sampled:02x}"
 
-    def child(self, key: str) -> "TraceContext":
+    def child(self, key: str) -> TraceContext:
         """Return a span of the same trace. Its id depends only on the trace and `key`, so any process can name it."""
         return TraceContext(self.trace_id, _digest(f"{self.trace_id} {key}", 8), self.sampled)
 

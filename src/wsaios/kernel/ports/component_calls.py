@@ -46,7 +46,7 @@ class ComponentCall(msgspec.Struct, frozen=True, array_like=True):
             if self.method == "update":
                 return ", ".join([*(arguments[0] or ()), *options["delete"]])
             return ", ".join(arguments[: 3 if self.method.endswith("_link") else 1])
-        except (LookupError, TypeError, RecursionError, msgspec.DecodeError):
+        except LookupError, TypeError, RecursionError, msgspec.DecodeError:
             return "invalid arguments"
 
     def answer(self, components: object) -> bytes:

@@ -104,7 +104,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
     constrain_after: str | None = None
     margin: float | None = None
     label_warning: str = ""
-    by_model: "tuple[tuple[str, ModelOutput], ...]" = ()
+    by_model: tuple[tuple[str, ModelOutput], ...] = ()
 
 
 class UnusableAnswer(Exception):

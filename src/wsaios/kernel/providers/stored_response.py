@@ -6,11 +6,10 @@ The first line has the status and the body. A second one has the headers that sa
     {"retry-after":"20"}
 """
 
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
-T = TypeVar("T")
 RESPONSE_LABEL: Final = "Response: "
 """It is part of the stored text. Do not reword."""
 
@@ -38,8 +37,8 @@ def stored_response(traceback: str) -> StoredResponse | None:
     return StoredResponse(status, body, _decode(headers_line, dict[str, str]) or {})
 
 
-def _decode(line: str, kind: type[T]) -> T | None:
+def _decode[T](line: str, kind: type[T]) -> T | None:
     try:
         return msgspec.json.decode(line, type=kind)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return None

@@ -2,16 +2,15 @@
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Generic, TypeVar
 
 import msgspec
 
 from wsaios.kernel.reports.views import RunView, Status
 
-View = TypeVar("View", bound=Status | RunView)
+Searchable = Status | RunView
 
 
-class SearchPage(msgspec.Struct, Generic[View], frozen=True):
+class SearchPage[View: Searchable](msgspec.Struct, frozen=True):
     """What one call of `search_tasks` or `search_runs` found, and how far it got.
 
     Attributes:
@@ -25,12 +24,14 @@ class SearchPage(msgspec.Struct, Generic[View], frozen=True):
     searched_to: datetime | None = None
 
 
-def page_of(items: list[View], limit: int) -> SearchPage[View]:
+def page_of[View: Searchable](items: list[View], limit: int) -> SearchPage[View]:
     """Return the first `limit` items as a page, which has a cursor if it is full."""
     return SearchPage(items[:limit], items[limit - 1].id if len(items) >= limit else None)
 
 
-def merge_pages(pages: Sequence[SearchPage[View]], limit: int, *, newest_first: bool) -> SearchPage[View]:
+def merge_pages[View: Searchable](
+    pages: Sequence[SearchPage[View]], limit: int, *, newest_first: bool
+) -> SearchPage[View]:
     """Merge searches that began at the same id. The result ends where the slowest stopped, so nothing is skipped."""
     items = sorted((item for page in pages for item in page.items), key=lambda item: item.id, reverse=newest_first)
     stops = {page.next: page.searched_to for page in pages if page.next}

@@ -107,7 +107,7 @@ class Accuracy(msgspec.Struct, frozen=True):
     without_field: int = 0
     field: str | None = None
     items: ItemFigures | None = None
-    fields: tuple["Accuracy", ...] = ()
+    fields: tuple[Accuracy, ...] = ()
     by_margin: tuple[SurestRows, ...] = ()
 
 

@@ -92,7 +92,7 @@ class Limit(msgspec.Struct, frozen=True):
         """Whether it limits anything."""
         return bool(self.running or self.rates or self.learn)
 
-    def over(self, other: "Limit | None") -> "Limit":
+    def over(self, other: Limit | None) -> Limit:
         """Return a copy of this limit in which `other` supplies the settings that this one does not have."""
         if other is None:
             return self

@@ -17,7 +17,7 @@ def short_arguments(arguments: bytes) -> bytes:
     """
     try:
         fields = _FIELDS.decode(arguments)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return b""
     kept = {}
     total_bytes = 0

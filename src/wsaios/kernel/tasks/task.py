@@ -174,7 +174,7 @@ class ModelSpec(msgspec.Struct, frozen=True):
     connections: tuple[str, ...] | None = None
 
     @classmethod
-    def of(cls, kind: ModelKind) -> "ModelSpec":
+    def of(cls, kind: ModelKind) -> ModelSpec:
         """Return the spec of a model of which only the kind is known."""
         spec = cls(embeds=kind is EMBEDDING_MODEL, connections=())
         return spec if spec.kind is kind else cls(embeds=False, other_api=kind.apis[0], connections=())
@@ -431,7 +431,7 @@ class Failure(msgspec.Struct, frozen=True, array_like=True):
         """Return ``kind: message``, or only the kind if the message is empty."""
         return f"{self.kind}: {self.message}" if self.message else self.kind
 
-    def with_output(self, output: str) -> "Failure":
+    def with_output(self, output: str) -> Failure:
         """Return this failure with the call's printed output appended to the traceback."""
         trace = f"{self.traceback.rstrip()}\nOutput:\n{output}".lstrip()
         return Failure(self.kind, self.message, trace) if output else self

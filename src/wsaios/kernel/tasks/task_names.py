@@ -34,6 +34,6 @@ def task_name(handler: str, arguments: bytes) -> str:
         return handler
     try:
         name = msgspec.json.decode(arguments, type=_DjangoCall).task
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return handler
     return name[:NAME_LENGTH] if name and name.isprintable() else handler

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import closing, suppress
 from functools import wraps
-from typing import Any, Concatenate, Final, ParamSpec, TypeVar
+from typing import Any, Concatenate, Final
 
 import msgspec
 from msgspec.structs import asdict
@@ -23,20 +23,18 @@ from wsaios.ledger.postgres.partitions import BY_DAY, make_for
 from wsaios.ledger.postgres.schema import require, upgrade, version_of
 from wsaios.ledger.transfer import LOWEST, PAGE_BYTES, PAGE_ROWS, CopyProgress, HighWaterMarks, Row, Table, size_of
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _WAIT_S: Final = 5.0
 _LEASE_US: Final = 10_000_000
 _KEY_PARAMETERS: Final = ("first", "second", "third")
 
 
-def _blocking(
-    method: Callable[Concatenate["PostgresCopyEndpoint", P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate["PostgresCopyEndpoint", P], T]:
+def _blocking[**P, T](
+    method: Callable[Concatenate[PostgresCopyEndpoint, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[PostgresCopyEndpoint, P], T]:
     """Make a method run to its end on the endpoint's own event loop."""
 
     @wraps(method)
-    def run(endpoint: "PostgresCopyEndpoint", /, *arguments: P.args, **keywords: P.kwargs) -> T:
+    def run(endpoint: PostgresCopyEndpoint, /, *arguments: P.args, **keywords: P.kwargs) -> T:
         with translated(endpoint.name):
             return endpoint.bridge.run(method(endpoint, *arguments, **keywords))
 

@@ -8,13 +8,12 @@ its application_name, which every user can see.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.driver.watchdog import cancel_and_wait
 
-T = TypeVar("T")
 _POLLS_PER_LEASE: Final = 10
 """How many times per lease period the connection is checked for traffic."""
 
@@ -26,7 +25,7 @@ class LeaseKeeper:
         self._connect = connect
         self._lease_s = lease_s
 
-    async def guard(self, session: Session, work: Awaitable[T], renew: Callable[[Session], Awaitable[None]]) -> T:
+    async def guard[T](self, session: Session, work: Awaitable[T], renew: Callable[[Session], Awaitable[None]]) -> T:
         """Await `work` and return its result, extending the lease of `session` meanwhile.
 
         If the work took long, `renew` stores the lease in the owner row before the second session stops advertising it.

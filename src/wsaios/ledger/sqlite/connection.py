@@ -99,7 +99,7 @@ def file_at(ledger: str, path: Path) -> tuple[int, int] | None:
     """
     try:
         status = path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise LedgerUnavailable(ledger, f"cannot access {path}: {error.strerror}") from error

@@ -24,7 +24,7 @@ class LaneSample(msgspec.Struct, frozen=True):
     latency_s: float = 0.0
     urgent_queued: int = 0
     urgent_latency_s: float = 0.0
-    without_batches: "LaneSample | None" = None
+    without_batches: LaneSample | None = None
 
     @property
     def utilization(self) -> float:

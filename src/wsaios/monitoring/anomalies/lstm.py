@@ -45,7 +45,7 @@ class Lstm:
     def forecast(self) -> float:
         """Return the expected next value."""
         weights = self._weights
-        standardised: float = sum(map(mul, weights.output, [*self._hidden, 1.0]))
+        standardised: float = sum(map(mul, weights.output, [*self._hidden, 1.0], strict=True))
         return weights.mean + weights.scale * standardised
 
     def learn(self, value: float) -> None:
@@ -53,7 +53,7 @@ class Lstm:
         weights = self._weights
         size = len(self._hidden)
         given = [*inputs_of((value - weights.mean) / weights.scale, self._step, weights.season), *self._hidden, 1.0]
-        sums = [sum(map(mul, row, given)) for row in weights.gates]
+        sums = [sum(map(mul, row, given, strict=True)) for row in weights.gates]
         for unit in range(size):
             admit, keep, new, emit = sums[unit::size]
             self._cell[unit] = _sigmoid(keep) * self._cell[unit] + _sigmoid(admit) * math.tanh(new)

@@ -69,7 +69,7 @@ def read_table(path: Path, time_column: str, value_column: str) -> Series:
             at = _time(str(when).strip(), table, day_first, excel)
         except InputError:
             raise
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise InputError(name, row.place, f"{when!r} is not an ISO 8601 time or Unix seconds") from None
         try:
             text = "" if cell is None else str(cell).strip()

@@ -3,9 +3,8 @@
 import math
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
-_T = TypeVar("_T")
 MAX_SUBJECTS: Final = 1000
 """The handlers, workflows or machines that one detector remembers."""
 
@@ -53,14 +52,14 @@ class Streak:
         return self.on
 
 
-class Recent(Generic[_T]):
+class Recent[T]:
     """One value for each of the `MAX_SUBJECTS` most recently used names."""
 
-    def __init__(self, new: Callable[[], _T]) -> None:
+    def __init__(self, new: Callable[[], T]) -> None:
         self._new = new
-        self.values: OrderedDict[str, _T] = OrderedDict()
+        self.values: OrderedDict[str, T] = OrderedDict()
 
-    def use(self, name: str) -> _T:
+    def use(self, name: str) -> T:
         """Return the value for a name, creating it if necessary."""
         if name in self.values:
             self.values.move_to_end(name)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from datetime import datetime
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 
 import aiohttp
 import msgspec
@@ -12,7 +12,6 @@ import msgspec
 from wsaios.kernel.monitoring.alert import Alert, AlertList
 from wsaios.monitoring.loadtest.results import Event, Reading
 
-_T = TypeVar("_T")
 _INTERVAL_S: Final = 1.0
 
 
@@ -47,7 +46,7 @@ class Observer:
         alerts = await self._read("alerts", "/alerts?limit=1000", AlertList) or AlertList()
         return events_of(alerts, started_at)
 
-    async def _read(self, name: str, path: str, kind: type[_T]) -> _T | None:
+    async def _read[T](self, name: str, path: str, kind: type[T]) -> T | None:
         try:
             async with (
                 asyncio.timeout(self._timeout_s),
@@ -57,7 +56,7 @@ class Observer:
                     return msgspec.json.decode(await response.read(), type=kind)
                 forbidden = response.status == HTTPStatus.FORBIDDEN
                 self.problems[name] = "the key is not allowed to" if forbidden else f"status {response.status}"
-        except (aiohttp.ClientError, OSError, msgspec.DecodeError):
+        except aiohttp.ClientError, OSError, msgspec.DecodeError:
             self.problems[name] = "no usable answer"
         return None
 

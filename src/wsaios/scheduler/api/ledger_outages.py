@@ -3,17 +3,16 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 
-T = TypeVar("T")
 _MAX_WAIT_S: Final = 40.0
 """With the interval of keep-alive comments, this is less than the minute of silence at which proxies drop a stream."""
 _RETRY_S: Final = 0.25
 
 
-async def retry_in_outage(read: Callable[[], Awaitable[T]]) -> T:
+async def retry_in_outage[T](read: Callable[[], Awaitable[T]]) -> T:
     """Return the result of `read`. Raise its `LedgerUnavailable` only once that has lasted for 40 seconds."""
     until_s = time.monotonic() + _MAX_WAIT_S
     while True:

@@ -124,6 +124,6 @@ def answer_type(request: type[Request[Any]]) -> Any:
 
 
 @cache
-def answer_decoder(request: type[Request[Any]]) -> "msgspec.msgpack.Decoder[Any]":
+def answer_decoder(request: type[Request[Any]]) -> msgspec.msgpack.Decoder[Any]:
     """Return the decoder for the answers to a request class."""
     return msgspec.msgpack.Decoder(answer_type(request))

@@ -14,7 +14,7 @@ class Records:
         self._ask = ask
         self.collection = collection
 
-    def sibling(self, collection: str) -> "Records":
+    def sibling(self, collection: str) -> Records:
         """Return another collection of the same ledger."""
         return Records(self._ask, collection)
 

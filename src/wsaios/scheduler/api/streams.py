@@ -70,7 +70,7 @@ class BatchFeed:
 class CompletionStream:
     """Buffers task completions until the client fetches them."""
 
-    def __init__(self, ended: AsyncGenerator[tuple[int, int], None]) -> None:
+    def __init__(self, ended: AsyncGenerator[tuple[int, int]]) -> None:
         self._ended = ended
         self._buffer: deque[tuple[int, int]] = deque()
         self._available = asyncio.Event()
@@ -103,12 +103,12 @@ class CompletionStream:
                     self._room.clear()
                     await self._room.wait()
 
-    def _on_done(self, task: "asyncio.Task[None]") -> None:
+    def _on_done(self, task: asyncio.Task[None]) -> None:
         _retrieve_exception(task)
         self._available.set()
 
 
-def _retrieve_exception(task: "asyncio.Task[Any]") -> None:
+def _retrieve_exception(task: asyncio.Task[Any]) -> None:
     # The next request raises the error. If the connection closes first, asyncio must not log it as never retrieved.
     if not task.cancelled():
         task.exception()

@@ -118,7 +118,7 @@ class TextReaders:
         self._min_gap_s = min_gap_s
         self._pollers: dict[asyncio.AbstractEventLoop, _Poller] = {}
 
-    async def pages(self, task: int) -> AsyncGenerator[TextPage, None]:
+    async def pages(self, task: int) -> AsyncGenerator[TextPage]:
         """Yield a task's text from its beginning until the task ends, and an empty page at least every few seconds.
 
         Raises:

@@ -48,7 +48,7 @@ class Handover:
 
     def take(
         self,
-        previous: "Handover",
+        previous: Handover,
         executor: Executor,
         lost_effects: Sequence[Effects],
         unsent: Iterable[Work],

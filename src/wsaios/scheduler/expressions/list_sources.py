@@ -21,11 +21,11 @@ class _Role(Enum):
     ELEMENT_TEST = auto()
     LIST_TEST = auto()
 
-    def as_test(self) -> "_Role":
+    def as_test(self) -> _Role:
         """Return the role of a condition within a part that has this role."""
         return _Role.LIST_TEST if self in {_Role.LIST, _Role.LIST_TEST} else _Role.ELEMENT_TEST
 
-    def per_element(self) -> "_Role":
+    def per_element(self) -> _Role:
         """Return the role of what is evaluated for each element, within a part that has this role."""
         return _Role.VALUE if self is _Role.LIST else self
 
@@ -34,7 +34,7 @@ class _Node(NamedTuple):
     """A token and, if it opens a bracket, the nodes inside that bracket."""
 
     token: Token
-    children: Sequence["_Node"] = ()
+    children: Sequence[_Node] = ()
 
     def texts(self) -> Iterator[str]:
         """Yield the texts of all its tokens, without the quotes around strings."""

@@ -128,7 +128,7 @@ def _zone(name: object) -> tzinfo:
         return timezone(-offset if match[1] == "-" else offset)
     try:
         return ZoneInfo(str(name))
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise ValueError(f"there is no time zone {name!r:.80}; write one such as 'Asia/Shanghai' or '+08:00'") from None
 
 

@@ -49,5 +49,5 @@ def without_abandoned_calls(works: list[Work], queues: ChunkQueues) -> tuple[lis
 def _is_abandoned(attempt: Attempt, queues: ChunkQueues) -> bool:
     try:
         return not queues.awaits_answer(_GATEWAY_ARGUMENTS.decode(attempt.payload).reply_to)
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return False

@@ -7,11 +7,10 @@ from collections.abc import Callable, Hashable
 from concurrent.futures import Future
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
 from wsaios.kernel.errors import NotRunning
 
-T = TypeVar("T")
 Job = tuple[asyncio.Future[Any] | Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
@@ -57,7 +56,7 @@ class CallThread:
         self._thread = threading.Thread(target=_run, args=(self._jobs, self._thread), name=self._name, daemon=True)
         self._thread.start()
 
-    def call(self, function: Callable[..., T], *arguments: object) -> "asyncio.Future[T]":
+    def call[T](self, function: Callable[..., T], *arguments: object) -> asyncio.Future[T]:
         """Queue a call and return a future for its result. Before `start` or after `stop` it fails with NotRunning."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if self._loop is None or self._stopped:
@@ -66,7 +65,7 @@ class CallThread:
             self._jobs.put((future, function, arguments))
         return future
 
-    def call_in_turn(self, kind: Hashable, function: Callable[..., T], *arguments: object) -> "asyncio.Future[T]":
+    def call_in_turn[T](self, kind: Hashable, function: Callable[..., T], *arguments: object) -> asyncio.Future[T]:
         """Do what `call` does, but take turns with the calls of other kinds instead of waiting for all of them."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         if self._loop is None or self._stopped:
@@ -77,7 +76,7 @@ class CallThread:
             self._jobs.put(self._turns)
         return future
 
-    def call_blocking(self, function: Callable[..., T], *arguments: object) -> T:
+    def call_blocking[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Do what `call` does, but block until the result is there."""
         if self._loop is None or self._stopped:
             raise NotRunning(stopped=self._stopped)
@@ -91,7 +90,7 @@ class CallThread:
         self._jobs.put(None)
 
 
-def _run(jobs: "SimpleQueue[Job | _RoundRobin | None]", previous: threading.Thread | None) -> None:
+def _run(jobs: SimpleQueue[Job | _RoundRobin | None], previous: threading.Thread | None) -> None:
     if previous is not None:
         previous.join()
     while (job := jobs.get()) is not None:

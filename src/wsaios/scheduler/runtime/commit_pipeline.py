@@ -129,7 +129,7 @@ class CommitPipeline:
             return False
         return size >= _MIN_PIPELINED_ROWS and len(pending_commits) < _MAX_IN_FLIGHT and not self.exclusive()
 
-    def _write_done(self, committed: "asyncio.Future[Committed]") -> None:
+    def _write_done(self, committed: asyncio.Future[Committed]) -> None:
         # Mark the exception as retrieved: when several commits fail, the loop reads only the first error.
         _ = committed.cancelled() or committed.exception()
         if committed is self._loop_write:

@@ -2,11 +2,9 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from wsaios.scheduler.runtime.call_thread import CallThread
-
-T = TypeVar("T")
 
 
 class LedgerJobs:
@@ -19,7 +17,7 @@ class LedgerJobs:
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
-    def add(self, function: Callable[..., T], arguments: tuple[object, ...]) -> "asyncio.Future[T]":
+    def add[T](self, function: Callable[..., T], arguments: tuple[object, ...]) -> asyncio.Future[T]:
         """Queue a call and return a future for its result."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append((future, function, arguments))

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from wsaios.kernel.batches.classifier import Fit
 from wsaios.kernel.batches.reuse import LookUp
@@ -46,8 +46,6 @@ _CLOCK_CHECK_S: Final = 5.0
 """The longest wait between two readings of the clock. An event loop's timers stop while the machine sleeps."""
 _FETCH: Final = -1
 """The codec of an attempt whose arguments are not in memory, and are read from the ledger with the commit."""
-
-T = TypeVar("T")
 
 
 class Loop:
@@ -204,7 +202,7 @@ class Loop:
         self._room_waiters.append(future)
         await future
 
-    async def run_between_steps(self, function: Callable[..., T], *arguments: object) -> T:
+    async def run_between_steps[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Run a call on the ledger's thread, between two steps and while no answer from the ledger is unprocessed.
 
         The call therefore cannot delete data that a query has just returned to the core.
@@ -303,7 +301,7 @@ class Loop:
         if waker is not None and not waker.done():
             waker.set_result(None)
 
-    def _receive_reports(self, reports: Sequence[Report]) -> "asyncio.Future[Any]":
+    def _receive_reports(self, reports: Sequence[Report]) -> asyncio.Future[Any]:
         # Not a coroutine: the reports must reach the inbox before any later event, such as RequeueRunning.
         self._failpoint("driver.on_report")
         done: asyncio.Future[Any] = asyncio.get_running_loop().create_future()

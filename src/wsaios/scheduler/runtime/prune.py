@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from wsaios.kernel.clock import Clock
 from wsaios.kernel.errors import Unacknowledged, WsaiosError
@@ -16,7 +16,6 @@ from wsaios.scheduler.runtime.sweeps.shutdown import ShutdownSweeps
 from wsaios.scheduler.runtime.sweeps.steps import StepSweep
 from wsaios.scheduler.runtime.sweeps.sweep import Sweep
 
-T = TypeVar("T")
 Fact = tuple[str, str, Any]
 RETENTION_S: Final = 7 * 86_400.0
 MAX_RETENTION_S: Final = 1e10
@@ -185,7 +184,7 @@ class Pruning:
             await asyncio.sleep(pause_s)
         return sweep.deleted
 
-    async def _as_leader(self, function: Callable[[int, int], T]) -> T | None:
+    async def _as_leader[T](self, function: Callable[[int, int], T]) -> T | None:
         """Call a function between two steps, with the epoch and the time. Return None while the core is rebuilt."""
 
         def call() -> T | None:

@@ -42,24 +42,24 @@ class Waiters:
         """Return whether a caller is waiting for one of these tasks."""
         return any(self._listeners.values()) or any(task_id in self._tasks for task_id in task_ids)
 
-    def task(self, task_id: int) -> "asyncio.Future[Closed | None]":
+    def task(self, task_id: int) -> asyncio.Future[Closed | None]:
         """Return a future that resolves if the task finishes after this call. `drop` it when it is not needed."""
         future: asyncio.Future[Closed | None] = asyncio.get_running_loop().create_future()
         self._tasks.setdefault(task_id, []).append(future)
         self.on_wait()
         return future
 
-    def drop(self, task_id: int, future: "asyncio.Future[Closed | None]") -> None:
+    def drop(self, task_id: int, future: asyncio.Future[Closed | None]) -> None:
         """Unregister a future that `task` returned."""
         _unregister(self._tasks, task_id, future)
 
-    def batch(self, batch_id: int) -> "asyncio.Future[BatchOrRun | None]":
+    def batch(self, batch_id: int) -> asyncio.Future[BatchOrRun | None]:
         """Return a future that resolves when the batch or run finishes."""
         future: asyncio.Future[BatchOrRun | None] = asyncio.get_running_loop().create_future()
         self._batches.setdefault(batch_id, []).append(future)
         return future
 
-    def drop_batch(self, batch_id: int, future: "asyncio.Future[BatchOrRun | None]") -> None:
+    def drop_batch(self, batch_id: int, future: asyncio.Future[BatchOrRun | None]) -> None:
         """Unregister a future that `batch` returned."""
         _unregister(self._batches, batch_id, future)
 

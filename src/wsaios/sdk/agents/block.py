@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 from wsaios.engines.invoke.blocking import cancel_when, is_on_event_loop
@@ -29,9 +29,6 @@ from wsaios.sdk.agents.matching import Matching, label_of, request_stem
 from wsaios.sdk.agents.rejections import rejected_steps
 from wsaios.sdk.agents.turns import OpenTurns
 from wsaios.sdk.agents.unused_approvals import check_approvals_were_used
-
-T = TypeVar("T")
-E = TypeVar("E", bound=Exception)
 
 
 @dataclass
@@ -62,7 +59,7 @@ class CallState:
         await check_approvals_were_used(journal, self.matching)
 
 
-_BLOCK: Final[ContextVar["Block | None"]] = ContextVar("wsaios_clients_block", default=None)
+_BLOCK: Final[ContextVar[Block | None]] = ContextVar("wsaios_clients_block", default=None)
 _calls_lock: Final = threading.Lock()
 
 
@@ -124,7 +121,7 @@ class Block:
         """Return the stored name of the step whose function the current code runs in; empty outside any step."""
         return self.journal.stored_name("_").rpartition("/")[0]
 
-    def fail(self, error: E) -> E:
+    def fail[E: Exception](self, error: E) -> E:
         """Return an error that fails the task, and that this block and those around it raise again if it is caught.
 
         The steps inside the block that the current code runs in fail with it too. Parallel ones keep their results.
@@ -142,13 +139,13 @@ class Block:
         if self._outer is not None:
             self._outer.use()
 
-    def block_on(self, work: Callable[[], Awaitable[T]], user: str, remedy: str) -> T:
+    def block_on[T](self, work: Callable[[], Awaitable[T]], user: str, remedy: str) -> T:
         """Block the calling thread for `work`. On the event loop of the steps, fail with the `remedy`."""
         if self.loop.is_current():
             raise self.fail(InvalidInput(user, f"it would block the handler's event loop; {remedy}"))
         return self.loop.block_on(work)
 
-    async def until_stopped(self, wait: Coroutine[Any, Any, T]) -> T:
+    async def until_stopped[T](self, wait: Coroutine[Any, Any, T]) -> T:
         """Await a child or an event. The wait ends with the call, which the lane does only for the handler's task."""
         if self.journal.handler_loop is not None or self.journal.is_stopped():
             return await wait
@@ -291,7 +288,7 @@ def current_block(user: str, *, is_tool: bool = False) -> Block:
     return block
 
 
-def _final(error: E) -> E:
+def _final[E: Exception](error: E) -> E:
     """Mark an error outside any block, so that the current task, if there is one, is not retried."""
     call = CALL.get()
     return error if call is None else from_step(error, Origin(call[1].attempts[0].task, (), final=True))

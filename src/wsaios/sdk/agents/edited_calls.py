@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from wsaios.engines.invoke.signatures.annotations import parameters_of
+from wsaios.engines.invoke.signatures.annotations import parameters_of, signature_of
 from wsaios.kernel.codec.typed import converter_of
 from wsaios.kernel.errors import InvalidInput
 
@@ -22,14 +22,14 @@ def check_editable(function: Callable[..., Any], editable: Sequence[str]) -> Non
             raise InvalidInput("editable", reason)
 
 
-def with_edits(call: "partial[Any]", edits: Mapping[str, Any]) -> "partial[Any]":
+def with_edits(call: partial[Any], edits: Mapping[str, Any]) -> partial[Any]:
     """Return the call with these JSON values, converted to their annotations, in place of its own.
 
     Raises:
         UnfitEdit: a value does not fit, or a deploy has removed its parameter.
     """
     parameters = _named_parameters(call.func)
-    bound = inspect.signature(call.func).bind(*call.args, **call.keywords)
+    bound = signature_of(call.func).bind(*call.args, **call.keywords)
     bound.apply_defaults()
     for name, value in edits.items():
         if name not in parameters:

@@ -115,7 +115,7 @@ class RememberedCall:
         await ask(self._ending(result))
         return result
 
-    async def _end_cancelled(self, tool: "asyncio.Task[Any]") -> None:
+    async def _end_cancelled(self, tool: asyncio.Task[Any]) -> None:
         try:
             if self._journal.cancelled:
                 with suppress(TimeoutError):

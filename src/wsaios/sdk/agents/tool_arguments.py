@@ -57,7 +57,7 @@ class ToolArguments(NamedTuple):
     shared: dict[str, Any]
     lookalikes: dict[str, Any]
 
-    def as_in_0_14(self) -> "ToolArguments":
+    def as_in_0_14(self) -> ToolArguments:
         """Return the arguments as release 0.14.0 sorted them, which decides the names of the steps that it stored."""
         data = {name: value for name, value in self.data.items() if name not in self.lookalikes}
         run = self.run | {name: _run_values(value) for name, value in self.lookalikes.items()}
@@ -105,7 +105,7 @@ def _add_own_value(arguments: ToolArguments, name: str, value: object) -> None:
     """Add an argument that is not a known framework's. It may still be the program's own wrapper of a context."""
     try:
         arguments.data[name] = _as_json(value)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         if _has_fields_of_context(value):
             arguments.run[name] = _run_values(value)
             arguments.shared[name] = value

@@ -36,7 +36,7 @@ class _Caller(NamedTuple):
     objects: list[object]
     runs: set[object]
 
-    def may_be(self, other: "_Caller | None") -> bool:
+    def may_be(self, other: _Caller | None) -> bool:
         if other is None or len(other.objects) != len(self.objects):
             return False
         if self.runs and other.runs and self.runs.isdisjoint(other.runs):

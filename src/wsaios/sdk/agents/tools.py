@@ -5,13 +5,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial, wraps
-from typing import Any, Final, ParamSpec, TypeVar, get_args, get_origin, overload
+from typing import Any, Final, get_args, get_origin, overload
 from uuid import uuid4
 
 from wsaios.definitions.calls import check_boolean, seconds
 from wsaios.engines.invoke.durable.exceptions import keep_texts
 from wsaios.engines.invoke.durable.journal import Journal
-from wsaios.engines.invoke.signatures.annotations import return_type
+from wsaios.engines.invoke.signatures.annotations import return_type, signature_of
 from wsaios.engines.invoke.verdicts import GiveUp
 from wsaios.kernel.chats.turns import ToolCall
 from wsaios.kernel.codec.records import fields_of
@@ -28,18 +28,16 @@ from wsaios.sdk.agents.snapshots import snapshot
 from wsaios.sdk.agents.tool_arguments import ToolArguments, paths_in, read_arguments
 from wsaios.sdk.agents.tool_names import Identity, ToolNames
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _KEY: Final[ContextVar[str | None]] = ContextVar("wsaios_clients_key", default=None)
 """The idempotency key of the innermost tool call that the current code runs in."""
 
 
 @overload
-def step(function: Callable[P, T], /) -> Callable[P, T]: ...
+def step[**P, T](function: Callable[P, T], /) -> Callable[P, T]: ...
 
 
 @overload
-def step(
+def step[**P, T](
     *, approval: bool = False, timeout_s: float | None = None, editable: Sequence[str] = (), remember: bool = True
 ) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 
@@ -170,7 +168,7 @@ class _Tool:
         self._names = ToolNames(function)
         self.name = self._names.tool
         self._function = function
-        self._signature = inspect.signature(function)
+        self._signature = signature_of(function)
         self._is_async = inspect.iscoroutinefunction(function)
         self._approval = approval
         self._remember = remember
@@ -181,7 +179,7 @@ class _Tool:
         """Return the arguments of a call. Raises `TypeError` if they do not fit."""
         return read_arguments(self._signature.bind(*args, **kwargs))
 
-    async def call(self, block: Block, arguments: ToolArguments, body: "partial[Any]") -> Any:
+    async def call(self, block: Block, arguments: ToolArguments, body: partial[Any]) -> Any:
         """Return the stored result of a call, or else run it once it is approved."""
         if arguments.lookalikes:
             await block.journal.load_earlier()
@@ -203,12 +201,12 @@ class _Tool:
                 return self._as_result(denial)
             return await self._run_or_fail_block(block, name, arguments, body)
 
-    def _as_passed(self, edits: dict[str, Any], body: "partial[Any]") -> dict[str, Any]:
+    def _as_passed(self, edits: dict[str, Any], body: partial[Any]) -> dict[str, Any]:
         """Return edits as the tool gets them. Their conversion may have changed them, or dropped unknown fields."""
         passed = self.read(body.args, body.keywords).data if edits else {}
         return {name: passed.get(name, value) for name, value in edits.items()}
 
-    async def _run_or_fail_block(self, block: Block, name: str, arguments: ToolArguments, body: "partial[Any]") -> Any:
+    async def _run_or_fail_block(self, block: Block, name: str, arguments: ToolArguments, body: partial[Any]) -> Any:
         try:
             return await self._run(block, name, arguments, body)
         except (GiveUp, InvalidInput) as error:
@@ -346,7 +344,7 @@ class _Tool:
         return InvalidInput(self.name, reason)
 
 
-def _edited(body: "partial[Any]", edits: dict[str, Any]) -> tuple["partial[Any]", str | None]:
+def _edited(body: partial[Any], edits: dict[str, Any]) -> tuple[partial[Any], str | None]:
     """Return a call with the approver's edits, and its denial if they don't fit."""
     try:
         return with_edits(body, edits), None

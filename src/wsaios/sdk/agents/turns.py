@@ -3,11 +3,9 @@
 from collections.abc import Callable, Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
-
-T = TypeVar("T")
 
 
 @dataclass(eq=False)
@@ -122,7 +120,7 @@ def _is_own(turn: Turn) -> bool:
     return turn in _OWN_TURNS.get()
 
 
-def _preferring(items: list[T], is_better: Callable[[T], bool]) -> list[T]:
+def _preferring[T](items: list[T], is_better: Callable[[T], bool]) -> list[T]:
     return list(filter(is_better, items)) or items
 
 
@@ -144,7 +142,7 @@ def _decoded(arguments: Any) -> dict[str, Any]:
         return arguments
     try:
         return msgspec.json.decode(arguments or "{}", type=dict[str, Any])
-    except (msgspec.MsgspecError, TypeError):
+    except msgspec.MsgspecError, TypeError:
         return {"": arguments}
 
 

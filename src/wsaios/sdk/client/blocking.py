@@ -7,9 +7,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from concurrent.futures import CancelledError
 from contextlib import suppress
 from functools import wraps
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Protocol
 
-from wsaios.engines.invoke.signatures.result_types import Result_co
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.tasks.live_text import TextPiece
 from wsaios.registry.event_loop import loop_factory
@@ -19,19 +18,14 @@ from wsaios.sdk.handles import Batch, Run, Task
 from wsaios.sdk.triggers import Triggers
 from wsaios.system import signals
 
-P = ParamSpec("P")
-R = TypeVar("R")
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 
 class Runner(Protocol):
     """Runs awaitables for blocking code."""
 
-    def run(self, awaitable: Awaitable[R]) -> R:
+    def run[R](self, awaitable: Awaitable[R]) -> R:
         """Block until the awaitable completes, and return its result."""
 
-    def iterate(self, items: AsyncGenerator[R, None]) -> Iterator[R]:
+    def iterate[R](self, items: AsyncGenerator[R]) -> Iterator[R]:
         """Iterate over an async generator, blocking for each item."""
 
 
@@ -53,7 +47,7 @@ class LoopThread:
         # Import uvloop now, not on first use: a process forked during an import would wait for it forever.
         self._new_loop = loop_factory() or asyncio.new_event_loop
 
-    def run(self, awaitable: Awaitable[R]) -> R:
+    def run[R](self, awaitable: Awaitable[R]) -> R:
         """Block until the awaitable completes and return its result; an interrupt of this thread cancels it.
 
         Raises:
@@ -73,7 +67,7 @@ class LoopThread:
                 raise _closed() from error
             raise
 
-    def iterate(self, items: AsyncGenerator[R, None]) -> Iterator[R]:
+    def iterate[R](self, items: AsyncGenerator[R]) -> Iterator[R]:
         """Iterate over an async generator, blocking for each item.
 
         Raises:
@@ -121,7 +115,7 @@ class LoopThread:
         process = os.getpid()
         return self._by_process.get(process) or self._by_process.setdefault(process, _ProcessLoop())
 
-    def _schedule(self, awaitable: Awaitable[R]) -> "_Call[R]":
+    def _schedule[R](self, awaitable: Awaitable[R]) -> _Call[R]:
         current = self._current
         with current.lock:
             if self._stopped:
@@ -137,7 +131,7 @@ class LoopThread:
             return _Call(awaitable, current.loop)
 
 
-class _Call(Generic[R]):
+class _Call[R]:
     """An awaitable that runs on the loop while a thread blocks on it; `concurrent.futures` costs twice as much."""
 
     def __init__(self, awaitable: Awaitable[R], loop: asyncio.AbstractEventLoop) -> None:
@@ -178,18 +172,18 @@ class _Call(Generic[R]):
         self._done.release()
 
 
-class Blocking(Generic[T_co]):
+class Blocking[Inner]:
     """Base class for blocking wrappers around an async object."""
 
-    def __init__(self, inner: T_co, runner: Runner) -> None:
+    def __init__(self, inner: Inner, runner: Runner) -> None:
         self._inner = inner
         self._runner = runner
 
-    def _wait(self, awaitable: Awaitable[R]) -> R:
+    def _wait[R](self, awaitable: Awaitable[R]) -> R:
         return self._runner.run(awaitable)
 
 
-def blocking(method: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concatenate[Blocking[T], P], R]:
+def blocking[T, **P, R](method: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Concatenate[Blocking[T], P], R]:
     """Return a blocking version of an async method of the wrapped object, with the same signature and docstring."""
 
     @wraps(method)
@@ -199,11 +193,11 @@ def blocking(method: Callable[Concatenate[T, P], Awaitable[R]]) -> Callable[Conc
     return call
 
 
-class BlockingTask(Blocking[Task[Result_co]]):
+class BlockingTask[Result = Any](Blocking[Task[Result]]):
     """A `Task` whose methods block instead of being awaited."""
 
     @property
-    def inner(self) -> Task[Result_co]:
+    def inner(self) -> Task[Result]:
         """The wrapped async handle."""
         return self._inner
 
@@ -217,7 +211,7 @@ class BlockingTask(Blocking[Task[Result_co]]):
         """The number encoded in the id."""
         return self._inner.number
 
-    def result(self, timeout_s: float | None = None) -> Result_co:
+    def result(self, timeout_s: float | None = None) -> Result:
         """Wait for the task and return its result; see `Task.result`."""
         return self._wait(self._inner.result(timeout_s))
 
@@ -319,11 +313,11 @@ def _serve(loop: asyncio.AbstractEventLoop) -> None:
         loop.close()
 
 
-async def _awaited(awaitable: Awaitable[R]) -> R:
+async def _awaited[R](awaitable: Awaitable[R]) -> R:
     return await awaitable
 
 
-async def _next(items: AsyncGenerator[R, None], end: Any) -> Any:
+async def _next[R](items: AsyncGenerator[R], end: Any) -> Any:
     return await anext(items, end)
 
 

@@ -1,7 +1,7 @@
 """The blocking forms of the shared `Operations`."""
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar, Unpack
+from typing import Any, Unpack
 
 from wsaios.kernel.option_types import ChatOptions
 from wsaios.kernel.tasks.live_text import TextPiece
@@ -11,10 +11,8 @@ from wsaios.sdk.client.blocking_chat import BlockingChat
 from wsaios.sdk.identifiers import Handle
 from wsaios.sdk.operations import Operations
 
-O_co = TypeVar("O_co", bound=ChatOperations, covariant=True)
 
-
-class BlockingOperations(Blocking[O_co]):
+class BlockingOperations[O: ChatOperations](Blocking[O]):
     """`Operations` whose methods block instead of being awaited."""
 
     status = blocking(Operations.status)

@@ -22,7 +22,7 @@ from wsaios.kernel.errors import (
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler import requests
-from wsaios.scheduler.requests import A, Ranges, Request
+from wsaios.scheduler.requests import Ranges, Request
 from wsaios.scheduler.service.waiting.id_set import IdSet
 from wsaios.sdk.client.handler_waits import keeps_slot_for
 
@@ -47,7 +47,7 @@ def current_attempts() -> list[Attempt]:
     return call[1].attempts
 
 
-async def ask_leader(request: Request[A], *, keeps_slot: bool = False) -> A:
+async def ask_leader[A](request: Request[A], *, keeps_slot: bool = False) -> A:
     """Send a request in the name of the current call. A coroutine releases its slot if the request waits for work."""
     with releasing_slot(to_models=keeps_slot) if request.waits else nullcontext():
         return await asyncio.wrap_future(LEADER.get().ask(current_attempts(), request, keeps_slot=keeps_slot))
@@ -114,7 +114,7 @@ class CallTransport:
         """A new name each time, since one transport serves all calls and their forks."""
         return secrets.token_hex(12)
 
-    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:  # noqa: ARG002  # it has none
+    async def ask[A](self, request: Request[A], *, no_deadline: bool = False) -> A:  # noqa: ARG002  # it has none
         """Send a request and return its answer."""
         return await ask_leader(request, keeps_slot=request.waits and await keeps_slot_for(request))
 
@@ -122,7 +122,7 @@ class CallTransport:
         """Start the upload of a batch."""
         return _Upload(opening)
 
-    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges]:
         """Yield pages of finished tasks, each task once, also if the leader is replaced."""
         seen = IdSet(ranges)
         keeps_slot = await keeps_slot_for(requests.FollowOpen(ranges))

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self, Unpack, cast, overl
 
 import msgspec
 
-from wsaios.batches.map.option_types import ListInput, MapOptions, Table, TableT
+from wsaios.batches.map.option_types import ListInput, MapOptions, Table
 from wsaios.definitions.calls import TaskBuilder, check_name
 from wsaios.engines.invoke.signatures.sent_rows import with_warnings, with_warnings_on_loop
 from wsaios.engines.invoke.unawaited import watched
@@ -293,9 +293,9 @@ class AsyncClient(ChatOperations, AsyncCalls):
     @overload
     async def map(
         self, data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]
-    ) -> "Preview": ...
+    ) -> Preview: ...
     @overload
-    async def map(
+    async def map[TableT: Table](
         self, data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
     ) -> TableT: ...
     @overload
@@ -348,7 +348,7 @@ class AsyncClient(ChatOperations, AsyncCalls):
                 for task in page:
                     yield task
 
-    async def pages(self, tasks: Batch | Iterable[Task]) -> AsyncGenerator[list[Task], None]:
+    async def pages(self, tasks: Batch | Iterable[Task]) -> AsyncGenerator[list[Task]]:
         """Yield finished tasks as `as_completed` does, but in lists of several at a time."""
         ranges = ranges_of(tasks)
         async with aclosing(self._transport.follow(ranges)) as pages:
@@ -398,18 +398,18 @@ class AsyncClient(ChatOperations, AsyncCalls):
         await self._warn_of_triggers(plan.name, [number])
         return number
 
-    async def asked(self, question: requests.Request[requests.A], /) -> requests.A:
+    async def asked[A](self, question: requests.Request[A], /) -> A:
         """Send a request unchanged and return its answer. Prefer the named methods."""
         return await self._transport.ask(question)
 
-    async def _send(self, request: requests.Request[requests.A], /) -> requests.A:
+    async def _send[A](self, request: requests.Request[A], /) -> A:
         if isinstance(request, requests.Flush):
             await self._transport.flush()
-            return cast("requests.A", None)
+            return cast("A", None)
         if request.deduplicated and not getattr(request, "token", ""):
             request = msgspec.structs.replace(request, token=self._token())
         answer = await self._transport.ask(request)
-        return cast("requests.A", self._with_silent_leader(answer)) if isinstance(answer, Why) else answer
+        return cast("A", self._with_silent_leader(answer)) if isinstance(answer, Why) else answer
 
     @cached_property
     def _text_readers(self) -> TextReaders:
@@ -549,11 +549,11 @@ class Client(BlockingOperations[AsyncClient], BlockingCalls):
         return BlockingBatch(batch, self._loop_thread)
 
     @overload
-    def map(
-        self, data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]
-    ) -> "Preview": ...
+    def map(self, data: Table | ListInput, /, *, dry_run: Literal[True], **options: Unpack[MapOptions]) -> Preview: ...
     @overload
-    def map(self, data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]) -> TableT: ...
+    def map[TableT: Table](
+        self, data: TableT, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]
+    ) -> TableT: ...
     @overload
     def map(
         self, data: ListInput, /, *, dry_run: Literal[False] = False, **options: Unpack[MapOptions]

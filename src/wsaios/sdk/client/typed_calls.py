@@ -4,7 +4,7 @@ With the option `then`, another handler gives the task's result, so its type is 
 """
 
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Unpack, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Unpack, overload
 
 from wsaios.kernel.option_types import SubmitOptions, SubmitOptionsWithoutThen
 from wsaios.sdk.client.blocking import BlockingTask
@@ -13,30 +13,28 @@ from wsaios.sdk.handles import Task
 
 if TYPE_CHECKING:
     from wsaios.engines.invoke.context import Context
-    from wsaios.engines.invoke.signatures.result_types import Json, Returns
-
-    P = ParamSpec("P")
+    from wsaios.engines.invoke.signatures.result_types import JsonValue, Returns
 
     class AsyncCalls(FunctionCalls[Coroutine[Any, Any, Task]]):
         """The calls of `Scheduler` and `AsyncClient`."""
 
         @overload  # type: ignore[no-overload-impl]
-        def enqueue(
+        def enqueue[**P, Json: JsonValue](
             self, function: Callable[Concatenate[Context, P], Returns[Json]], /, *args: P.args, **kwargs: P.kwargs
         ) -> Coroutine[Any, Any, Task[Json]]: ...
 
         @overload
-        def enqueue(
+        def enqueue[**P](
             self, function: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
         ) -> Coroutine[Any, Any, Task]: ...
 
         @overload
-        def enqueue(
+        def enqueue[**P, Json: JsonValue](
             self, function: Callable[P, Returns[Json]], /, *args: P.args, **kwargs: P.kwargs
         ) -> Coroutine[Any, Any, Task[Json]]: ...
 
         @overload
-        def enqueue(
+        def enqueue[**P](
             self, function: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs
         ) -> Coroutine[Any, Any, Task]: ...
 
@@ -46,28 +44,28 @@ if TYPE_CHECKING:
         ) -> FunctionCalls[Coroutine[Any, Any, Task]]: ...
 
         @overload
-        def with_options(self, **options: Unpack[SubmitOptions]) -> "AsyncCalls": ...
+        def with_options(self, **options: Unpack[SubmitOptions]) -> AsyncCalls: ...
 
     class BlockingCalls(FunctionCalls[BlockingTask]):
         """The calls of `Client` and `Scheduler.blocking`."""
 
         @overload  # type: ignore[no-overload-impl]
-        def enqueue(
+        def enqueue[**P, Json: JsonValue](
             self, function: Callable[Concatenate[Context, P], Returns[Json]], /, *args: P.args, **kwargs: P.kwargs
         ) -> BlockingTask[Json]: ...
 
         @overload
-        def enqueue(
+        def enqueue[**P](
             self, function: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
         ) -> BlockingTask: ...
 
         @overload
-        def enqueue(
+        def enqueue[**P, Json: JsonValue](
             self, function: Callable[P, Returns[Json]], /, *args: P.args, **kwargs: P.kwargs
         ) -> BlockingTask[Json]: ...
 
         @overload
-        def enqueue(self, function: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> BlockingTask: ...
+        def enqueue[**P](self, function: Callable[P, Any], /, *args: P.args, **kwargs: P.kwargs) -> BlockingTask: ...
 
         @overload  # type: ignore[no-overload-impl]
         def with_options(
@@ -75,7 +73,7 @@ if TYPE_CHECKING:
         ) -> FunctionCalls[BlockingTask]: ...
 
         @overload
-        def with_options(self, **options: Unpack[SubmitOptions]) -> "BlockingCalls": ...
+        def with_options(self, **options: Unpack[SubmitOptions]) -> BlockingCalls: ...
 
 else:
     AsyncCalls = FunctionCalls[Coroutine[Any, Any, Task]]

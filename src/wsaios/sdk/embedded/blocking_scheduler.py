@@ -1,7 +1,7 @@
 """The operations of a `Scheduler`, for plain handlers and other code that cannot await."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
-from typing import Any, TypeVar, Unpack
+from typing import Any, Unpack
 
 from wsaios.batches.map.option_types import MapOptions
 from wsaios.engines.invoke.blocking import iterate_blocking, run_blocking
@@ -14,8 +14,6 @@ from wsaios.sdk.client.typed_calls import BlockingCalls
 from wsaios.sdk.identifiers import Handle
 from wsaios.sdk.workflow_loader import Definition
 
-R = TypeVar("R")
-
 
 def _cancellation_check() -> Callable[[], bool] | None:
     """Return a function that says whether the calling handler has been cancelled, or None outside a handler."""
@@ -26,11 +24,11 @@ def _cancellation_check() -> Callable[[], bool] | None:
 class _InCallingThread:
     """Runs each awaitable in the calling thread, so that it belongs to the handler's call."""
 
-    def run(self, awaitable: Awaitable[R]) -> R:
+    def run[R](self, awaitable: Awaitable[R]) -> R:
         """Block until the awaitable completes. It is cancelled if the calling handler is."""
         return run_blocking(awaitable, _cancellation_check())
 
-    def iterate(self, items: AsyncGenerator[R, None]) -> Iterator[R]:
+    def iterate[R](self, items: AsyncGenerator[R]) -> Iterator[R]:
         """Iterate over an async generator, blocking for each item."""
         return iterate_blocking(items, _cancellation_check())
 

@@ -113,7 +113,7 @@ class Folder:
                 self._reported[file] = result.flaw
         return changes
 
-    async def follow(self) -> AsyncGenerator[list[WatchedFile], None]:
+    async def follow(self) -> AsyncGenerator[list[WatchedFile]]:
         """Yield the results of a scan now, and again whenever the folder changes or is replaced.
 
         Raises:
@@ -204,7 +204,7 @@ class FolderWatch:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._inode: tuple[int, int] | None = None
-        self._changes: AsyncGenerator[Any, None] | None = None
+        self._changes: AsyncGenerator[Any] | None = None
         self._change: asyncio.Future[Any] | None = None
         self.flaw = ""
 
@@ -287,7 +287,7 @@ class FolderWatcher:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _follow(self, scans: AsyncGenerator[list[WatchedFile], None]) -> None:
+    async def _follow(self, scans: AsyncGenerator[list[WatchedFile]]) -> None:
         try:
             async with aclosing(scans):
                 async for changes in scans:
@@ -331,7 +331,7 @@ def _is_relevant(path: Path) -> bool:
     return is_definition(path.name) or path.name.startswith("..")
 
 
-def _changes(folder: Path) -> AsyncGenerator[Any, None]:
+def _changes(folder: Path) -> AsyncGenerator[Any]:
     try:
         from watchfiles import Change, awatch  # noqa: PLC0415  # optional dependency
     except ImportError as error:

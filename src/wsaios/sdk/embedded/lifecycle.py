@@ -21,7 +21,7 @@ _BLOCKED_START_S: Final = 2.0
 """How long a signal waits for a start that has not acquired the ledger, and so has no tasks to finish."""
 _BLOCKS: Final[ContextVar[tuple[Signals, ...]]] = ContextVar("wsaios_blocks", default=())
 """The signal listeners of the ``async with`` blocks that enclose the current code, or that created its task."""
-STARTED: Final["WeakSet[LifecycleMixin]"] = WeakSet()
+STARTED: Final[WeakSet[LifecycleMixin]] = WeakSet()
 """Every scheduler that was started in this process."""
 
 

@@ -5,14 +5,11 @@ import functools
 import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, TypeVar
+from typing import Any, Concatenate, Final, Protocol
 
 from wsaios.engines.invoke.unawaited import watch
 from wsaios.kernel.errors import NotPossible
 
-T = TypeVar("T")
-P = ParamSpec("P")
-S = TypeVar("S", bound="HasLoopBinding")
 _FETCH_SIZE: Final = 1000
 
 
@@ -48,7 +45,7 @@ class LoopBinding:
         """Release the binding."""
         self._loop = None
 
-    def run(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
+    def run[T](self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a function on the bound loop's thread, from any thread, and return its result."""
         loop = self._loop
         if loop is not None and self._process != os.getpid():
@@ -61,7 +58,7 @@ class LoopBinding:
 
         return asyncio.run_coroutine_threadsafe(call(), loop).result()
 
-    def wait_for(self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
+    def wait_for[T](self, function: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
         """Await a coroutine function on the bound loop, and block the calling thread, which must be another one."""
         self.check()
         loop = self._loop
@@ -107,7 +104,7 @@ class HasLoopBinding(Protocol):
         """The object's loop binding."""
 
 
-def on_scheduler_loop(
+def on_scheduler_loop[S: HasLoopBinding, **P, T](
     method: Callable[Concatenate[S, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[S, P], Coroutine[Any, Any, T]]:
     """Decorate an async method so that it runs on the scheduler's loop, whichever loop or thread awaits it."""
@@ -130,7 +127,7 @@ def on_scheduler_loop(
     return call
 
 
-async def iterate_on_loop(items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> AsyncIterator[T]:
+async def iterate_on_loop[T](items: AsyncIterator[T], loop: asyncio.AbstractEventLoop) -> AsyncIterator[T]:
     """Iterate over `items`, which must run on another `loop`, fetching ready items in batches; None ends it."""
     ahead: asyncio.Future[T | None] | None = None
 
@@ -161,7 +158,7 @@ async def iterate_on_loop(items: AsyncIterator[T], loop: asyncio.AbstractEventLo
             loop.call_soon_threadsafe(ahead.cancel)
 
 
-class LoopBoundProxy(Generic[T]):
+class LoopBoundProxy[T]:
     """A proxy that calls an object's methods on the thread of the bound loop."""
 
     def __init__(self, binding: LoopBinding, target: T) -> None:

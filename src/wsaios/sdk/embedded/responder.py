@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from wsaios.scheduler.requests import A, Request, TimedWait
+from wsaios.scheduler.requests import Request, TimedWait
 from wsaios.sdk.operations import Operations
 
 
@@ -15,7 +15,7 @@ class SchedulerResponder:
     def __init__(self, scheduler: Operations) -> None:
         self._scheduler = scheduler
 
-    async def ask(self, request: Request[A]) -> A:
+    async def ask[A](self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error. A request's `token` may be left empty."""
         return await self._scheduler._send(request)  # noqa: SLF001  # not part of the public API
 

@@ -9,13 +9,13 @@ from typing import Final
 
 from wsaios.system import signals
 
-_LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signals.Signal], list["Signals"]]] = {}
+_LISTENERS: Final[dict[tuple[asyncio.AbstractEventLoop, signals.Signal], list[Signals]]] = {}
 
 
 class Signals:
     """A signal listener: the first signal requests a stop, and a second SIGINT exits the process at once."""
 
-    def __init__(self, on_stop: Callable[[], None], within: Iterable["Signals"] = ()) -> None:
+    def __init__(self, on_stop: Callable[[], None], within: Iterable[Signals] = ()) -> None:
         """Call `on_stop` at the first signal, unless an enclosing listener in `within` is still listening."""
         self._on_stop = on_stop
         self.within = [listener for listener in within if listener.listens()]

@@ -18,7 +18,7 @@ from wsaios.sdk.embedded.shared_components import ComponentProxy
 
 _LEADER_TIMEOUT_S: Final = 10.0
 """How long a standby blocks for the leader's answer. On its event loop, it cannot take over meanwhile."""
-_FORWARDERS: "Final[WeakSet[ChangeForwarder]]" = WeakSet()
+_FORWARDERS: Final[WeakSet[ChangeForwarder]] = WeakSet()
 """Lets a standby find a leader on its own event loop, which could not answer while that loop is blocked."""
 
 

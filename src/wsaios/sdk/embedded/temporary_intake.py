@@ -69,7 +69,7 @@ class TemporaryIntake:
         if not self._home.is_current():
             asyncio.run_coroutine_threadsafe(asyncio.wait_for(stored, None), stored.get_loop()).result()
 
-    def _admit(self, record: IntakeTask) -> "asyncio.Future[Any]":
+    def _admit(self, record: IntakeTask) -> asyncio.Future[Any]:
         new = record.task
         now_us = self._wiring.clock.now_us()
         work = self._wiring.service.work

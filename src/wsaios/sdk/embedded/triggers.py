@@ -11,7 +11,7 @@ from wsaios.kernel.option_types import CronOptions, HandlerOptions, TriggerOptio
 from wsaios.kernel.workflows.trigger import When
 from wsaios.registry.registry import Registry
 from wsaios.sdk.embedded.loop_binding import LoopBinding
-from wsaios.sdk.triggers import Declarations, F
+from wsaios.sdk.triggers import Declarations
 
 
 class TriggerDeclarations(ABC):
@@ -40,7 +40,9 @@ class TriggerDeclarations(ABC):
     @overload
     def cron(self, expression: str, /, *, workflow: str, tz: str = "UTC", **options: Unpack[CronOptions]) -> None: ...
     @overload
-    def cron(self, expression: str, /, *, tz: str = "UTC", **options: Unpack[CronOptions]) -> Callable[[F], F]: ...
+    def cron[F: Callable[..., Any]](
+        self, expression: str, /, *, tz: str = "UTC", **options: Unpack[CronOptions]
+    ) -> Callable[[F], F]: ...
     def cron(
         self,
         expression: str,
@@ -91,7 +93,9 @@ class TriggerDeclarations(ABC):
     @overload
     def at(self, time: datetime | float, /, *, workflow: str, **options: Unpack[TriggerOptions]) -> None: ...
     @overload
-    def at(self, time: datetime | float, /, **options: Unpack[TriggerOptions]) -> Callable[[F], F]: ...
+    def at[F: Callable[..., Any]](
+        self, time: datetime | float, /, **options: Unpack[TriggerOptions]
+    ) -> Callable[[F], F]: ...
     def at(
         self,
         time: datetime | float,
@@ -122,7 +126,9 @@ class TriggerDeclarations(ABC):
     @overload
     def on_event(self, event: str, /, *, workflow: str, where: str = "", **options: Unpack[TriggerOptions]) -> None: ...
     @overload
-    def on_event(self, event: str, /, *, where: str = "", **options: Unpack[TriggerOptions]) -> Callable[[F], F]: ...
+    def on_event[F: Callable[..., Any]](
+        self, event: str, /, *, where: str = "", **options: Unpack[TriggerOptions]
+    ) -> Callable[[F], F]: ...
     def on_event(
         self,
         event: str,
@@ -155,7 +161,9 @@ class TriggerDeclarations(ABC):
     @overload
     def on_change(self, key: str, /, *, workflow: str, where: str = "", **options: Unpack[TriggerOptions]) -> None: ...
     @overload
-    def on_change(self, key: str, /, *, where: str = "", **options: Unpack[TriggerOptions]) -> Callable[[F], F]: ...
+    def on_change[F: Callable[..., Any]](
+        self, key: str, /, *, where: str = "", **options: Unpack[TriggerOptions]
+    ) -> Callable[[F], F]: ...
     def on_change(
         self,
         key: str,
@@ -180,7 +188,7 @@ class TriggerDeclarations(ABC):
             self.home.run(self._declarations.add, declare.declared(when, handler, arguments, options))
             return None
 
-        def register(function: F) -> F:
+        def register[F: Callable[..., Any]](function: F) -> F:
             known = [registered.name for registered in self._registry.handlers if registered.function is function]
             called = known[0] if known else str(getattr(function, "__name__", type(function).__name__))
             if not known:

@@ -16,7 +16,7 @@ from wsaios.kernel.errors import InvalidInput, Unacknowledged
 from wsaios.kernel.message import option
 from wsaios.kernel.reports.batch_progress import FoundBatch
 from wsaios.kernel.tasks.task import MODEL, Batch
-from wsaios.scheduler.requests import A, BatchLookUp, BatchOpen, BatchResume, HandlerOf, Request
+from wsaios.scheduler.requests import BatchLookUp, BatchOpen, BatchResume, HandlerOf, Request
 from wsaios.sdk.hosts.shared import SharedHost
 from wsaios.sdk.operations import Operations
 from wsaios.transport.encoding import plain
@@ -39,7 +39,7 @@ class ClientHost(SharedHost):
         self._send_batch = upload
         self._free_number = self._newest_number = 0
 
-    async def ask(self, request: Request[A], /) -> A:
+    async def ask[A](self, request: Request[A], /) -> A:
         """Return the answer to a request. A key stands for the newest batch of its plan."""
         if isinstance(request, BatchLookUp):
             return cast("A", await self._newest(request.key))
@@ -78,7 +78,7 @@ class ClientHost(SharedHost):
             await asyncio.sleep(TICK_S)
         raise Unacknowledged("the scheduler has not admitted the batch yet")
 
-    def _sibling(self) -> "ClientHost":
+    def _sibling(self) -> ClientHost:
         return ClientHost(self._operations, self._send_batch)
 
     def _adds(self, name: str, call: MapCall) -> bool:

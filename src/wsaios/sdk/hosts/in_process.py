@@ -18,7 +18,7 @@ from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.tasks.task import MODEL, Batch
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.api.call_rules import batch_key_of
-from wsaios.scheduler.requests import A, AnsweredRequests, BatchLookUp, BatchResume, PutBlob, Request, StoredTextsOf
+from wsaios.scheduler.requests import AnsweredRequests, BatchLookUp, BatchResume, PutBlob, Request, StoredTextsOf
 from wsaios.scheduler.service.submit import SubmitService
 from wsaios.sdk.hosts.shared import SharedHost
 from wsaios.sdk.operations import Operations
@@ -64,7 +64,7 @@ class InProcessHost(SharedHost):
         finally:
             self._added.users.subtract(self._used)
 
-    async def ask(self, request: Request[A], /) -> A:
+    async def ask[A](self, request: Request[A], /) -> A:
         """Return the answer to a request. A tenant's handler has its own batches and attachments."""
         own: Any = request
         if self._tenant and isinstance(request, BatchLookUp | BatchResume):
@@ -93,7 +93,7 @@ class InProcessHost(SharedHost):
         counted = self._subtasks.rows(options, rows())
         return await self._submissions.submit_many(handler, counted, options, keep=True, key=key, meta=meta)
 
-    def _sibling(self) -> "InProcessHost":
+    def _sibling(self) -> InProcessHost:
         return InProcessHost(self._operations, self._registry, self._submissions, self._subtasks)
 
     def _adds(self, name: str, call: MapCall) -> bool:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from wsaios.config.changes import Document, changed_keys, digest, joined, split
 from wsaios.config.file import Config, parse_config
@@ -15,7 +15,6 @@ from wsaios.kernel.storage.config_version import ConfigVersion
 from wsaios.sdk.reload.sources import Change, ConfigFile, ConfigKey
 from wsaios.system import signals
 
-T = TypeVar("T")
 POLL_S: Final = 0.5
 Part = Callable[[Config, Config], AbstractContextManager[None]]
 """Takes the old and the new configuration. Entering may reject it; a block that raises leaves the old one in force."""
@@ -25,7 +24,7 @@ class _OnlyCheckingError(Exception):
     """Makes all parts keep the old configuration."""
 
 
-def checked_setting(check: Callable[[T], object], put: Callable[[T], object], table: str) -> Part:
+def checked_setting[T](check: Callable[[T], object], put: Callable[[T], object], table: str) -> Part:
     """Return the part that gives a field of `Config` to `check` and, after the block, to `put`, if it has changed."""
 
     @contextmanager

@@ -141,12 +141,12 @@ class ConfigKey:
                 split(change.document)
                 return msgspec.structs.replace(change, source="etcd")
             document = parse_toml(value.decode(), self.name)
-        except (msgspec.DecodeError, UnicodeError, AttributeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, AttributeError, RecursionError:
             raise InputError(self.name, "", "is not TOML in UTF-8") from None
         parse_config(document, self.name, self._folder)
         return Change(document, "unknown")
 
-    def _client(self) -> "Etcd":
+    def _client(self) -> Etcd:
         from wsaios.transport.cluster import etcd  # noqa: PLC0415  # httpx is slow to import
 
         self._etcd = self._etcd or etcd.Etcd(self._urls)

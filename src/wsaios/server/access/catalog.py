@@ -39,7 +39,7 @@ class Schema:
     A value that fits one of the `alternatives` has no violations either.
     """
 
-    def __init__(self, schema: Mapping[str, Any], field: str = "schema", alternatives: Sequence["Schema"] = ()) -> None:
+    def __init__(self, schema: Mapping[str, Any], field: str = "schema", alternatives: Sequence[Schema] = ()) -> None:
         """Raise InvalidInput, naming `field`, unless `schema` is a valid JSON Schema."""
         self._alternatives = alternatives
         try:

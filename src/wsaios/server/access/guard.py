@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable
 from typing import Any
 
-from wsaios.scheduler.requests import A, Request, RunDefinition
+from wsaios.scheduler.requests import Request, RunDefinition
 from wsaios.server.access.audit import AuditEntry
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
@@ -15,7 +15,7 @@ from wsaios.server.access.viewers import Inputless, workflow_outline
 class Guard(Caller):
     """Answers the requests of one identity. Like a connection, it owns the uploads and streams that it opens."""
 
-    async def ask(self, request: Request[A]) -> A:
+    async def ask[A](self, request: Request[A]) -> A:
         """Check a request, and return its answer.
 
         Raises:
@@ -54,6 +54,6 @@ class Guard(Caller):
         return await self._log.entries(self.tenant_filter(tenant), before, limit)
 
 
-def _retrieve_exception(task: "asyncio.Future[Any]") -> None:
+def _retrieve_exception(task: asyncio.Future[Any]) -> None:
     if not task.cancelled():
         task.exception()

@@ -83,7 +83,7 @@ class JwtVerifier:
         client = jwt.PyJWKClient(self._config.jwks_url or "", cache_jwk_set=False, timeout=5)
         try:
             keys = [key for key in client.get_jwk_set().keys if key.public_key_use in {"sig", None}]
-        except (jwt.PyJWTError, OSError, ValueError, HTTPException):
+        except jwt.PyJWTError, OSError, ValueError, HTTPException:
             self._fault = "the signing keys cannot be downloaded from jwks_url"
         else:
             # An issuer may publish keys for several algorithms under one ID. Of equal IDs, the last one is kept.

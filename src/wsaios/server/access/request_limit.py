@@ -64,7 +64,7 @@ class RedisWindows:
         try:
             pool: Any = BlockingConnectionPool.from_url(url, max_connections=32)
             pool.make_connection()
-        except (TypeError, RedisError):
+        except TypeError, RedisError:
             raise InvalidInput(variable, "has an option that redis-py does not accept") from None
         except ValueError:
             raise InvalidInput(variable, "must be set to a URL such as redis://127.0.0.1:6379/0") from None

@@ -37,7 +37,7 @@ def _read(certificate: str) -> tuple[str, float]:
         parsed = x509.load_pem_x509_certificate(certificate.encode())
         names = parsed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         uris = names.get_values_for_type(x509.UniformResourceIdentifier)
-    except (ValueError, x509.ExtensionNotFound):
+    except ValueError, x509.ExtensionNotFound:
         uris = []
     if len(uris) != 1 or not SPIFFE_ID.fullmatch(uris[0]):
         raise Unauthenticated("the client certificate must have exactly one URI name, a SPIFFE ID; or send an API key")

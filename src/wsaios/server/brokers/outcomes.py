@@ -19,7 +19,7 @@ async def outcome(guard: Guard, work: Accepted) -> Reply:
     end: requests.Request[bytes] = requests.ResultOf(work.number) if is_task else requests.RunResult(work.number)
     try:
         result = await guard.ask(end)
-    except (TaskFailed, RunFailed):
+    except TaskFailed, RunFailed:
         view = await guard.status("task", work.number) if is_task else await guard.status("run", work.number)
         kind, message = (view.failure.kind, view.failure.message) if view.failure else (view.state, "")
         return {"id": work.id, "state": view.state, "error": _error(kind, message)}

@@ -3,7 +3,7 @@
 import asyncio
 import traceback
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from uuid import uuid4
 
 import msgspec
@@ -18,7 +18,6 @@ from wsaios.server.access.catalog import Catalog
 from wsaios.server.access.gate import Access
 from wsaios.server.access.guard import Guard
 
-T = TypeVar("T")
 Submission = requests.SubmitOne | requests.RunStart | requests.EmitEvent
 MAX_PAYLOAD_BYTES: Final = 2 << 20
 FIRST_RETRY_S: Final = 0.25
@@ -85,7 +84,7 @@ async def submit(guard: Guard, request: Submission) -> Accepted:
     return Accepted(request, await retried(ask))
 
 
-async def retried(call: Callable[[], Awaitable[T]]) -> T:
+async def retried[T](call: Callable[[], Awaitable[T]]) -> T:
     """Call until the scheduler has room and is available."""
     while True:
         try:

@@ -27,7 +27,7 @@ _RETRY_S: Final = 1.0
 
 
 class _FrontEnd(NamedTuple):
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
     session: Session
 
     async def has_started(self) -> bool:

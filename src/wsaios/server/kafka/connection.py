@@ -35,7 +35,7 @@ _LOGIN_ERRORS: Final = (
 )
 _ACCESS_ERRORS: Final = (errors.TopicAuthorizationFailedError, errors.GroupAuthorizationFailedError)
 _logged_errors: Final[ContextVar[list[Exception] | None]] = ContextVar("logged_errors", default=None)
-_closing: Final[set["asyncio.Future[Any]"]] = set()
+_closing: Final[set[asyncio.Future[Any]]] = set()
 
 
 class MissingTopic(Exception):

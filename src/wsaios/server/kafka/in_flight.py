@@ -26,7 +26,7 @@ class _Key:
 
     unfinished: int = 0
     submitting: asyncio.Lock = field(default_factory=asyncio.Lock)
-    last: "asyncio.Task[None] | None" = None
+    last: asyncio.Task[None] | None = None
 
 
 class InFlight:
@@ -82,7 +82,7 @@ class InFlight:
             self._status.resolve("key")
 
     async def _take(
-        self, record: ConsumerRecord, digest: str, progress: Progress, key: _Key, previous: "asyncio.Task[None] | None"
+        self, record: ConsumerRecord, digest: str, progress: Progress, key: _Key, previous: asyncio.Task[None] | None
     ) -> None:
         reply = await self._answer(record, digest, key)
         if self._connection.producer is not None:

@@ -127,7 +127,7 @@ class Connection:
         if message.number and not self.lost.done():
             self._client.ack(message.number, 1)
 
-    def publish(self, topic: str, payload: bytes, correlation: bytes | None) -> "asyncio.Future[ReasonCode | None]":
+    def publish(self, topic: str, payload: bytes, correlation: bytes | None) -> asyncio.Future[ReasonCode | None]:
         """Send JSON with QoS 1. The future gets the broker's answer, or None if the connection is lost first."""
         answer: asyncio.Future[ReasonCode | None] = self._loop.create_future()
         if self.lost.done():

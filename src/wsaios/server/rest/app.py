@@ -1,7 +1,7 @@
 """Assemble the ASGI app."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypedDict
 
 from fastapi import FastAPI
 from fastapi_offline import FastAPIOffline
@@ -10,7 +10,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute
 from starlette.types import Lifespan, Scope
-from typing_extensions import TypedDict
 
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api import http_frames

@@ -34,7 +34,7 @@ HAS_ARRIVED: Final = "wsaios.body_arrived"
 _MAX_FIELDS: Final = 200
 
 
-async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes, None]:
+async def chunks(request: Request, limit_bytes: int) -> AsyncGenerator[bytes]:
     """Yield the body. Raise a 413 as soon as its announced or its received size exceeds the limit.
 
     Raise a 408 once the client is `PATIENCE_S` behind a rate of `MIN_BYTES_PER_S`. Being ahead earns it nothing.
@@ -126,7 +126,7 @@ class HeldBody:
         self._held[self._tenant] = held_bytes + size_bytes
         self._size_bytes += size_bytes
 
-    def hand_over(self) -> "HeldBody":
+    def hand_over(self) -> HeldBody:
         """Return an object that counts the body from now on, in place of this one."""
         successor = HeldBody(self._held, self._tenant)
         successor._size_bytes = self._size_bytes

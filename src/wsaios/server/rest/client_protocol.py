@@ -96,7 +96,7 @@ def _object(data: bytes, field: str) -> dict[str, Any]:
     return json_object(data, field)
 
 
-def _decoded(body: IO[bytes], decoder: "msgspec.msgpack.Decoder[Any]", skip: int = 0) -> Iterator[Any]:
+def _decoded(body: IO[bytes], decoder: msgspec.msgpack.Decoder[Any], skip: int = 0) -> Iterator[Any]:
     try:
         yield from map(decoder.decode, islice(frames_in(body, bodies.LARGE_BODY_BYTES), skip, None))
     except (ValueError, msgspec.DecodeError, RecursionError) as error:
@@ -113,7 +113,7 @@ async def _within_idle_time(call: Call, request: requests.Request[Any]) -> bytes
     try:
         async with call.gateway.waits.at_most(IDLE_S):
             answer = _done(await call.guard.ask(request))
-    except (TaskFailed, RunFailed):
+    except TaskFailed, RunFailed:
         await call.authenticate_again()
         raise
     await call.authenticate_again()

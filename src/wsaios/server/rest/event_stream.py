@@ -40,13 +40,13 @@ async def follow_text(call: Call, task: int) -> Response:
     return _EventStream(call, KEEP_ALIVE, _text_events(call, task, status.id, is_hidden=is_hidden))
 
 
-async def _update_events(rest: AsyncGenerator[Update | None, None]) -> AsyncGenerator[bytes, None]:
+async def _update_events(rest: AsyncGenerator[Update | None]) -> AsyncGenerator[bytes]:
     async with aclosing(rest):
         async for update in rest:
             yield KEEP_ALIVE if update is None else _event("update", update)
 
 
-async def _text_events(call: Call, task: int, task_id: str, *, is_hidden: bool) -> AsyncGenerator[bytes, None]:
+async def _text_events(call: Call, task: int, task_id: str, *, is_hidden: bool) -> AsyncGenerator[bytes]:
     sent_s = time.monotonic()
     async with aclosing(call.gateway.texts.pages(task)) as pages:
         async for page in pages:
@@ -61,7 +61,7 @@ async def _text_events(call: Call, task: int, task_id: str, *, is_hidden: bool) 
 class _EventStream(Response):
     media_type = MEDIA_TYPE
 
-    def __init__(self, call: Call, first: bytes, rest: AsyncGenerator[bytes, None]) -> None:
+    def __init__(self, call: Call, first: bytes, rest: AsyncGenerator[bytes]) -> None:
         self.init_headers(HEADERS)
         self._call = call
         self._first = first

@@ -2,20 +2,19 @@
 
 import time
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
 from wsaios.kernel.errors import InvalidInput
 
-T = TypeVar("T")
 MAX_CPU_S: Final = 120.0
 MAX_ARGUMENT_BYTES: Final = 4 << 30
 _BUSY_S: Final = 0.002
 _PAUSE_S: Final = 0.0005
 
 
-def paced(rows: Iterable[T]) -> Iterator[T]:
+def paced[T](rows: Iterable[T]) -> Iterator[T]:
     """Yield the rows, with short pauses in which the event loop has the interpreter lock to itself."""
     pause_at_s = time.monotonic() + _BUSY_S
     for row in rows:
@@ -25,7 +24,7 @@ def paced(rows: Iterable[T]) -> Iterator[T]:
             pause_at_s = time.monotonic() + _BUSY_S
 
 
-def bounded_calls(calls: Iterable[T]) -> Iterator[T]:
+def bounded_calls[T](calls: Iterable[T]) -> Iterator[T]:
     """Yield the arguments of each row. Consume them in one thread.
 
     Raises:

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from starlette.exceptions import HTTPException
@@ -12,14 +12,13 @@ from wsaios.kernel.errors import CallerError
 from wsaios.server.rest.parameters import token_of
 from wsaios.server.rest.routing import Call
 
-T = TypeVar("T")
 REPLAYED: Final = {"Idempotent-Replayed": "true"}
 """The header of a response that is about an earlier request with the same key."""
 _KEPT_S: Final = 86_400
 _STARTED: Final = b""
 
 
-async def once(call: Call, body: object, kind: type[T], change: Callable[[], Awaitable[T]]) -> T:
+async def once[T](call: Call, body: object, kind: type[T], change: Callable[[], Awaitable[T]]) -> T:
     """Make a change, unless the same request with the same key has made it within a day. Then return that result.
 
     The result is stored, so it must hold no secret and none of a user's data. A refused request can be sent again.

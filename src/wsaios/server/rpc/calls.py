@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, aclosing, nullcontext
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from google.protobuf.message import DecodeError, Message
 
@@ -14,8 +14,6 @@ from wsaios.server.access.catalog import Catalog
 from wsaios.server.access.gate import Access
 from wsaios.server.access.guard import Guard
 from wsaios.server.rpc.interceptors import Metadata, bearer_of
-
-M = TypeVar("M", bound=Message)
 
 
 class Backend(NamedTuple):
@@ -72,7 +70,7 @@ def work_of(task_id: str) -> Work:
         raise InvalidInput("task_id", str(error)) from error
 
 
-def parsed(kind: type[M], data: bytes) -> M:
+def parsed[M: Message](kind: type[M], data: bytes) -> M:
     """Decode a message. Raise InvalidInput if it is malformed, which grpcio would report as the server's failure."""
     try:
         message: M = kind.FromString(data)

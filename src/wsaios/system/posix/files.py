@@ -74,7 +74,7 @@ def owner(path: Path) -> str | None:
     """Return the name of the user who owns a file, or None if that is unknown."""
     try:
         return path.owner()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return None
 
 

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import cache
 from types import FrameType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Signal: TypeAlias = signal.Signals
+Signal = signal.Signals
 INTERRUPT: Final = signal.SIGINT
 TERMINATE: Final = signal.SIGTERM
 RELOAD: Final[Signal | None] = signal.SIGHUP

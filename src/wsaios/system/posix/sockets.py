@@ -10,12 +10,11 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from hashlib import blake2b
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.system.posix.files import file_id
 
-P = TypeVar("P", bound=asyncio.Protocol)
 LOOP_FACTORY: Final[Callable[[], asyncio.AbstractEventLoop] | None] = None
 """Creates event loops where uvloop does not. None is asyncio's default."""
 # Source: unix(7). sun_path holds 108 bytes, including the terminating zero; on macOS and the BSDs, 104.
@@ -43,7 +42,7 @@ def socket_of(ledger: Path) -> Path | None:
     return name if _fits(name) else None
 
 
-async def connect(path: Path, protocol: P) -> P:
+async def connect[P: asyncio.Protocol](path: Path, protocol: P) -> P:
     """Connect the protocol to the leader. Raises `PermissionError` for another user's, or `OSError` if none listens."""
     await asyncio.get_running_loop().create_unix_connection(lambda: protocol, str(path))
     return protocol

@@ -5,9 +5,9 @@ import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Signal: TypeAlias = signal.Signals
+Signal = signal.Signals
 INTERRUPT: Final = signal.SIGINT
 TERMINATE: Final = signal.SIGBREAK
 RELOAD: Final[Signal | None] = None

@@ -12,14 +12,13 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.system.windows import files, processes
 
-P = TypeVar("P", bound=asyncio.Protocol)
 _HOST: Final = "127.0.0.1"
 _SECRET_BYTES: Final = 32
 _SECRET_WAIT_S: Final = 10.0
@@ -123,7 +122,7 @@ def socket_of(ledger: Path) -> Path:
     return ledger.with_name(f"{ledger.name}.port")
 
 
-async def connect(path: Path, protocol: P) -> P:
+async def connect[P: asyncio.Protocol](path: Path, protocol: P) -> P:
     """Connect the protocol to the leader. Raises `PermissionError` for another user's, or `OSError` if none listens."""
     try:
         address = msgspec.json.decode(path.read_bytes(), type=_Address)  # noqa: ASYNC240  # a small local file

@@ -22,7 +22,7 @@ def has_all_libraries() -> bool:
     """Return whether every reader can be imported, without importing any."""
     try:
         return all(map(find_spec, _MODULES))
-    except (ImportError, ValueError):
+    except ImportError, ValueError:
         return False
 
 

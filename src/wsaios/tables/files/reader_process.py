@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final, TypeVar, cast
+from typing import IO, Final, cast
 
 import msgspec
 
@@ -16,7 +16,6 @@ from wsaios.tables.documents.document import Document, ReadingOptions
 from wsaios.tables.documents.reading import Picture, read_file, render_page
 from wsaios.tables.documents.versions import module_files
 
-T = TypeVar("T")
 # Unlike `multiprocessing`, this does not import the user's script, which may have no `__main__` guard. The parent's
 # folders go last, so that a user's file cannot replace a standard module.
 _START: Final = f"import sys; sys.path += sys.argv[1:]; from {__name__} import serve; serve()"
@@ -61,7 +60,7 @@ class ReaderProcess:
         """Return the picture of a page. Raises `ReaderCrashed`."""
         return self._ask(path, number, _PICTURE.decode)
 
-    def _ask(self, path: Path, wanted: ReadingOptions | int, decode: Callable[[bytes], T]) -> T:
+    def _ask[T](self, path: Path, wanted: ReadingOptions | int, decode: Callable[[bytes], T]) -> T:
         try:
             self._requests.write(msgspec.json.encode((os.fsencode(path), wanted)) + b"\n")
             self._requests.flush()

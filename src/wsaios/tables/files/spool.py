@@ -20,7 +20,7 @@ class Spool:
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 - closed with this object
         weakref.finalize(self, self._file.close)
 
-    def add(self, document: Document) -> "SpooledDocument":
+    def add(self, document: Document) -> SpooledDocument:
         """Append a document."""
         with self._lock:
             start = self._file.seek(0, 2)

@@ -21,7 +21,7 @@ class ColumnMapping(msgspec.Struct, frozen=True):
     pairs: tuple[tuple[str, str], ...] = ()
 
     @classmethod
-    def parse(cls, items: Iterable[str]) -> "ColumnMapping":
+    def parse(cls, items: Iterable[str]) -> ColumnMapping:
         """Parse ``argument=column`` strings. The column name may contain ``=``.
 
         Raises:

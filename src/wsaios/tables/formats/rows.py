@@ -36,11 +36,11 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     is_recognised: bool = False
     shown: dict[str, str] | None = None
 
-    def as_shown(self) -> "Row":
+    def as_shown(self) -> Row:
         """Return the row with the values that a prompt gets."""
         return msgspec.structs.replace(self, values=self.values | self.shown, shown=None) if self.shown else self
 
-    def in_part(self, number: int, column: str, part: str, file: str) -> "Row":
+    def in_part(self, number: int, column: str, part: str, file: str) -> Row:
         """Return it as a row of several files or sheets, with the name of its `part` in a new first `column`."""
         values = self.values
         if column in values:
@@ -87,7 +87,7 @@ class Findings:
         self.sheet: str | None = None
         self.sheets: list[str] = []
 
-    def include(self, other: "Findings") -> None:
+    def include(self, other: Findings) -> None:
         """Add what was found in a table's layout or in its sheet."""
         self.notes |= other.notes
         self.adjusted |= other.adjusted

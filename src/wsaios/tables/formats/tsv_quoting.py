@@ -82,6 +82,6 @@ def _read(lines: Iterable[str], *, quotes: bool) -> _Reading:
             widths.add(len(cells))
             if joined == math.inf and any("\n" in cell or "\r" in cell for cell in cells):
                 joined = reader.line_num
-    except (csv.Error, InputError):
+    except csv.Error, InputError:
         return _Reading(reader.line_num, joined, widths)
     return _Reading(math.inf, joined, widths)

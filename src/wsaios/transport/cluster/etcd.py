@@ -4,7 +4,7 @@ import asyncio
 from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import httpx
 import msgspec
@@ -12,7 +12,6 @@ import msgspec
 from wsaios.kernel.errors import ClusterUnavailable
 from wsaios.transport.cluster.credentials import Credentials, read_credentials
 
-T = TypeVar("T")
 TIMEOUT_S: Final = 2.0
 _FAILURES: Final = (httpx.HTTPError, OSError, msgspec.DecodeError)
 
@@ -112,7 +111,7 @@ class Etcd:
         """Close the connections."""
         await self._http.aclose()
 
-    async def _call(self, path: str, body: dict[str, Any], kind: type[T]) -> T:
+    async def _call[T](self, path: str, body: dict[str, Any], kind: type[T]) -> T:
         reasons = []
         for url in list(self._urls):
             try:
@@ -123,7 +122,7 @@ class Etcd:
                 self._urls.append(url)
         raise ClusterUnavailable("; ".join(reasons))
 
-    async def _post(self, url: str, path: str, body: dict[str, Any], kind: type[T]) -> T:
+    async def _post[T](self, url: str, path: str, body: dict[str, Any], kind: type[T]) -> T:
         async with asyncio.timeout(self._timeout_s):
             has_token = self._login is None or "authorization" in self._http.headers
             response = await self._http.post(f"{url}/v3/{path}", json=body) if has_token else None
@@ -138,7 +137,7 @@ class Etcd:
         return _decode(response, kind)
 
 
-def _decode(response: httpx.Response, kind: type[T]) -> T:
+def _decode[T](response: httpx.Response, kind: type[T]) -> T:
     # A streaming call, such as the renewal of a lease, reports its error with the status 200.
     if not response.is_success or response.content.startswith(b'{"error":'):
         raise httpx.HTTPStatusError("etcd refused", request=response.request, response=response)

@@ -41,7 +41,7 @@ async def cluster_status(config: ClusterConfig) -> ClusterStatus:
     leader, successor = (
         member.id if member else None for member in (leader_of(members or ()), successor_of(members or ()))
     )
-    health = list(map(EtcdHealth, config.etcd, problems))
+    health = list(map(EtcdHealth, config.etcd, problems, strict=True))
     return ClusterStatus(config.name, members is not None, leader, successor, members or [], health)
 
 

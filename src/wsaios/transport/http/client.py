@@ -16,7 +16,7 @@ from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.api.compatibility import check_known
 from wsaios.scheduler.api.http_frames import MAX_BODY_BYTES, framed
 from wsaios.scheduler.api.messages import answer_decoder, encode_request
-from wsaios.scheduler.requests import A, BatchOpen, Flush, FollowOpen, Ranges, Request
+from wsaios.scheduler.requests import BatchOpen, Flush, FollowOpen, Ranges, Request
 from wsaios.scheduler.service.waiting.id_set import IdSet
 from wsaios.transport.http.failover import Failover
 from wsaios.transport.retry import ConnectionLost, RetryState, already_applied
@@ -40,7 +40,7 @@ class HttpClient:
         self._requests = asyncio.Semaphore(_REQUESTS_AT_ONCE)
         self._waits = asyncio.Semaphore(_WAITS_AT_ONCE)
 
-    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
+    async def ask[A](self, request: Request[A], *, no_deadline: bool = False) -> A:
         """Send a request and return its answer; with `no_deadline`, wait for the service without a time limit.
 
         Raises:
@@ -56,7 +56,7 @@ class HttpClient:
         self,
         request: Request[Any],
         body: Callable[[], bytes | AsyncIterator[bytes]],
-        decoder: "msgspec.msgpack.Decoder[Any]",
+        decoder: msgspec.msgpack.Decoder[Any],
         *,
         no_deadline: bool = False,
     ) -> Any:
@@ -82,7 +82,7 @@ class HttpClient:
                     ConnectionLost(str(error)) if unknown and request.writes else error, again=request.may_resend()
                 )
 
-    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once."""
         pending = IdSet(ranges)
         body = framed(encode_request(FollowOpen(ranges)))
@@ -100,7 +100,7 @@ class HttpClient:
                 if pending.left:
                     await retry.backoff(ConnectionLost("the stream ended early"))
 
-    async def upload(self, request: BatchOpen) -> "HttpUpload":
+    async def upload(self, request: BatchOpen) -> HttpUpload:
         """Start the upload of a batch. `request.key` must be unique, because it finds the batch after a lost answer."""
         return HttpUpload(self, request)
 

@@ -64,7 +64,7 @@ class Connection:
         self._closed = False
         self.answered = False
 
-    async def post(self, body: bytes | AsyncIterator[bytes]) -> AsyncGenerator[msgspec.Raw, None]:
+    async def post(self, body: bytes | AsyncIterator[bytes]) -> AsyncGenerator[msgspec.Raw]:
         """Send a body, and yield the value of each frame of the response.
 
         Raises:

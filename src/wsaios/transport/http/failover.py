@@ -49,7 +49,7 @@ class Failover:
         """Whether the service has ever answered."""
         return any(connection.answered for connection in self._known.values())
 
-    async def post(self, body: Callable[[], bytes | AsyncIterator[bytes]]) -> AsyncGenerator[msgspec.Raw, None]:
+    async def post(self, body: Callable[[], bytes | AsyncIterator[bytes]]) -> AsyncGenerator[msgspec.Raw]:
         """Send a body to the first address that accepts a connection; see `Connection.post`."""
         if self._cluster is not None and self._stale:
             await self._discover(self._cluster)

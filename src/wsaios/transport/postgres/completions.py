@@ -88,7 +88,7 @@ class CompletionListener:
         return bool((await self.link.rows("standby_there"))[0][0])
 
     @asynccontextmanager
-    async def abandoned(self) -> AsyncIterator["asyncio.Future[None]"]:
+    async def abandoned(self) -> AsyncIterator[asyncio.Future[None]]:
         """Yield a future that completes when no leader has been running for `retry_s`.
 
         It completes at once if there is no standby and the last leader shut down cleanly, or there never was one.

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -21,7 +21,6 @@ from wsaios.kernel.tasks.intake import IntakeKind, IntakeTask
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.scheduler.service.futures import settle
 
-T = TypeVar("T")
 _MAX_SUBMITS: Final = 1000
 _BYTES: Final = 4 << 20
 _LEASE: Final = 1024
@@ -45,7 +44,7 @@ class PendingSubmit(NamedTuple):
     """A task that is queued for writing, and the future that receives its id."""
 
     entry: IntakeTask
-    future: "asyncio.Future[int]"
+    future: asyncio.Future[int]
 
     @property
     def needs_own_row(self) -> bool:
@@ -135,7 +134,7 @@ class IntakeWriter:
 
         await self.retry(write)
 
-    async def retry(self, work: Callable[..., Awaitable[T]], *, writes: bool = True) -> T:
+    async def retry[T](self, work: Callable[..., Awaitable[T]], *, writes: bool = True) -> T:
         """Return the result of `work`. After a lost connection, call it with ``again=True``, for up to `retry_s`.
 
         Pass ``writes=False`` if the caller need not know whether `work` took effect.
@@ -169,7 +168,7 @@ class IntakeWriter:
         if self._sender is not None:
             await asyncio.wait((self._sender,))
 
-    def _enqueue(self, entry: IntakeTask) -> "asyncio.Future[int]":
+    def _enqueue(self, entry: IntakeTask) -> asyncio.Future[int]:
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._queue.append(PendingSubmit(entry, future))
         if self._sender is None:

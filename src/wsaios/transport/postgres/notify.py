@@ -35,7 +35,6 @@ class Wakeup:
         # A poll that began in the 100 ms window may have missed a write that sent no NOTIFY, however long it took.
         if self._woken_s < self._poll_until_s:
             timeout_s = again_s
-        # Not wait_for(): in Python 3.11 it loses a cancellation that coincides with the awaited event.
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._event.wait()

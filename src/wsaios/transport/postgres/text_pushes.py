@@ -72,6 +72,6 @@ class Channel:
         """Return the fragment in a payload, or None if the payload wasn't made with this key."""
         try:
             data = self._cipher.decrypt(b64decode(payload), None)
-        except (ValueError, self._invalid_tag):
+        except ValueError, self._invalid_tag:
             return None
         return _FRAGMENT.decode(data)

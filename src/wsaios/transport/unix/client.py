@@ -18,7 +18,7 @@ from wsaios.kernel.errors import (
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
-from wsaios.scheduler.requests import A, Flush, Ranges, Request
+from wsaios.scheduler.requests import Flush, Ranges, Request
 from wsaios.scheduler.service.waiting.id_set import IdSet
 from wsaios.system import files, processes, sockets
 from wsaios.transport.completion_pages import completion_pages
@@ -65,7 +65,7 @@ class SocketClient:
         self._closed = False
 
     @property
-    def offline(self) -> "OfflineAccess":
+    def offline(self) -> OfflineAccess:
         """The access to the ledger while no scheduler runs. Its first use imports the whole scheduler."""
         if self._offline is None:
             with self._fork_lock:
@@ -109,7 +109,7 @@ class SocketClient:
                 self._check_open()
             return self._connection
 
-    async def ask(self, request: Request[A], *, no_deadline: bool = False) -> A:
+    async def ask[A](self, request: Request[A], *, no_deadline: bool = False) -> A:
         """Send a request and return its answer, retrying across a restart of the leader.
 
         With `no_deadline`, wait for a leader without a time limit.
@@ -141,7 +141,7 @@ class SocketClient:
                 await retry.backoff(error, again=request.may_resend())
                 request = request.resent()
 
-    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges, None]:
+    async def follow(self, ranges: Ranges) -> AsyncGenerator[Ranges]:
         """Yield pages of (id, state) for the tasks in these ranges as they finish, each task once.
 
         Raises:

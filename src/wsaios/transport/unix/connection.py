@@ -28,7 +28,7 @@ from wsaios.scheduler.api.messages import (
     answer_decoder,
     encode_request,
 )
-from wsaios.scheduler.requests import A, AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
+from wsaios.scheduler.requests import AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
 from wsaios.system import sockets
 from wsaios.transport.retry import ConnectionLost
 from wsaios.transport.unix.frames import MAX_ANSWER_BYTES, BadFrame, FrameReader, FrameWriter
@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol):
         self._watchdog_task: asyncio.Task[None] | None = None
 
     @classmethod
-    async def open(cls, path: Path, hello: Hello, ledger: str) -> "Connection":
+    async def open(cls, path: Path, hello: Hello, ledger: str) -> Connection:
         """Connect to the leader and complete the handshake.
 
         Raises:
@@ -113,7 +113,7 @@ class Connection(asyncio.Protocol):
         """Whether the connection is still open."""
         return not self._gone.done()
 
-    async def ask(self, request: Request[A]) -> A:
+    async def ask[A](self, request: Request[A]) -> A:
         """Send a request and return its answer.
 
         Raises:
@@ -130,7 +130,7 @@ class Connection(asyncio.Protocol):
             check_known(request, str(error))
             raise
 
-    async def _ask_with_watchdog(self, request: Request[A]) -> A:
+    async def _ask_with_watchdog[A](self, request: Request[A]) -> A:
         self._expected += 1
         if self._watchdog_task is None:
             self._watchdog_task = self._loop.create_task(self._watchdog(), name="wsaios-client-watch")
@@ -220,7 +220,7 @@ class Connection(asyncio.Protocol):
             )
         self._logged_problem = problem
 
-    async def _ask(self, request: Request[A]) -> A:
+    async def _ask[A](self, request: Request[A]) -> A:
         request_id = next(self._request_ids)
         body = encode_request(RequestFrame(request_id, cast("AnyRequest", request)))
         if self._out.paused and not isinstance(request, _End):
@@ -248,7 +248,7 @@ class Connection(asyncio.Protocol):
         answer: A = answer_decoder(type(request)).decode(value)
         return answer
 
-    def _end(self, end: type[_End], future: "asyncio.Future[msgspec.Raw]") -> None:
+    def _end(self, end: type[_End], future: asyncio.Future[msgspec.Raw]) -> None:
         """Close a stream whose caller was cancelled while it was being opened."""
         if future.exception() is None and self.alive:
             handle = msgspec.msgpack.decode(future.result(), type=int)

@@ -50,7 +50,7 @@ class SessionHost(msgspec.Struct):
     admit: Callable[[Hello], Welcome]
     limits: SessionLimits
     log: Log
-    sessions: "set[ClientSession]" = msgspec.field(default_factory=set)
+    sessions: set[ClientSession] = msgspec.field(default_factory=set)
 
 
 class ClientSession(asyncio.Protocol):
@@ -208,7 +208,7 @@ class ClientSession(asyncio.Protocol):
         self._open[frame.id] = task = self._loop.create_task(work)
         task.add_done_callback(lambda task: self._done(frame, task))
 
-    def _on_fast_result(self, frame: RequestFrame, future: "asyncio.Future[Any]", answer: Callable[[Any], Any]) -> None:
+    def _on_fast_result(self, frame: RequestFrame, future: asyncio.Future[Any], answer: Callable[[Any], Any]) -> None:
         """Send the answer from the dispatcher's fast path, or fall back to the normal path if there is none."""
         if future.cancelled() or frame.id not in self._unanswered or self._gone.done():
             self._done(frame, future)
@@ -253,7 +253,7 @@ class ClientSession(asyncio.Protocol):
             self._host.log.error("a client's request failed", request=kind, reason=f"{type(error).__name__}: {error}")
         return encode_error(error)
 
-    def _done(self, frame: RequestFrame, task: "asyncio.Future[Any]") -> None:
+    def _done(self, frame: RequestFrame, task: asyncio.Future[Any]) -> None:
         del self._open[frame.id]
         if self._mark_answered(frame.id) and task.cancelled() and not self._transport.is_closing():
             self._out.put(self._encode(Failed(frame.id, encode_error(NotRunning("the request handler")))))

@@ -441,7 +441,7 @@ async def test_random_faults_lose_no_step_and_repeat_none(proxied_url, url, data
                 try:
                     task = await scheduler.submit("count", {"name": name, "steps": 60}, idempotency_key=name)
                     return await task.result(LIMIT_S)
-                except (Unacknowledged, LedgerUnavailable):
+                except Unacknowledged, LedgerUnavailable:
                     await asyncio.sleep(0.05)
 
         for number, fault in enumerate(faults):

@@ -20,7 +20,7 @@ from wsaios.system import files, processes, sockets
 
 @pytest.fixture(autouse=True)
 def _without_newer_calls(monkeypatch):
-    for name in ("memfd_create", "pidfd_open", "fdatasync", "waitid", "sched_getaffinity", "sched_setaffinity"):
+    for name in ("memfd_create", "pidfd_open", "fdatasync", "sched_getaffinity", "sched_setaffinity"):
         monkeypatch.delattr(os, name, raising=False)
 
 

@@ -191,7 +191,7 @@ async def test_runs_that_overlap_need_names(scheduler):
             with durable(context, name):
                 return (await agent.run(country)).output
 
-        return await asyncio.gather(*map(ask, names, ["Peru", "Japan"]))
+        return await asyncio.gather(*map(ask, names, ["Peru", "Japan"], strict=True))
 
     assert await (await scheduler.submit("both", {"names": ["x", "y"]})).result(LIMIT_S) == ["Lima", "Tokyo"]
     with pytest.raises(TaskFailed, match="a name of its own"):

@@ -37,7 +37,7 @@ class Connection:
         """Read one response. Return None if the server has closed the connection."""
         try:
             head = await self.reader.readuntil(b"\r\n\r\n")
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return None
         status_line, *lines = head.decode().splitlines()[:-1]
         headers = [tuple(line.split(": ", 1)) for line in lines]

@@ -17,7 +17,7 @@ from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, Hello, Welcome
-from wsaios.scheduler.requests import A, AnyRequest, Request
+from wsaios.scheduler.requests import AnyRequest, Request
 from wsaios.scheduler.service.service import Service
 from wsaios.transport.unix.frames import MAX_FRAME_BYTES, framed
 from wsaios.transport.unix.server import SocketServer
@@ -281,7 +281,7 @@ class GatedDispatcher(Dispatcher):
         super().__init__(service)
         self._gate = gate
 
-    async def ask(self, ask: Request[A]) -> A:
+    async def ask[A](self, ask: Request[A]) -> A:
         await self._gate.wait()
         return await super().ask(ask)
 

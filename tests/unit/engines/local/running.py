@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from itertools import chain, count
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -26,7 +26,6 @@ from wsaios.kernel.ports.engine import (
 )
 from wsaios.kernel.tasks.task import LaneSpec
 
-R = TypeVar("R", bound=Report)
 LANES = {"default": LaneSpec("default", 4), "thread": LaneSpec("thread", 2, "thread")}
 
 
@@ -96,7 +95,7 @@ class Running:
         assert end.failure is None, end.failure
         return msgspec.json.decode(end.result)
 
-    def of(self, kind: type[R], ref: tuple[int, int]) -> list[R]:
+    def of[R: Report](self, kind: type[R], ref: tuple[int, int]) -> list[R]:
         return [
             report
             for report in self.reports

@@ -143,7 +143,7 @@ def test_no_value_is_larger_than_its_bound_times_the_repeats_in_its_macros(sourc
     assume(price.largest < 200_000)
     try:
         value = Cel().compile(source).evaluate(SMALL)
-    except (ExpressionFailed, InvalidExpression):
+    except ExpressionFailed, InvalidExpression:
         return
     assert size_of(value) <= price.largest * repeats
 

@@ -35,7 +35,7 @@ def test_a_blocking_wrapper_has_the_methods_and_parameters_of_the_async_class(fa
         assert inspect.getdoc(getattr(face, name)), name
 
 
-async def three() -> AsyncGenerator[int, None]:
+async def three() -> AsyncGenerator[int]:
     for i in range(3):
         yield i
 
@@ -78,7 +78,7 @@ def test_errors_come_back_to_the_thread_that_called() -> None:
 def test_items_that_are_not_wanted_any_more_are_let_go() -> None:
     ended = threading.Event()
 
-    async def endless() -> AsyncGenerator[int, None]:
+    async def endless() -> AsyncGenerator[int]:
         try:
             while True:
                 yield 1

@@ -25,7 +25,7 @@ async def had_other_encoding(plan: BatchPlan, batch: Batch, ask: Ask) -> bool:
     rows = plan.rows()
 
     def differs(page: Sequence[RowResult]) -> bool:
-        return any(map(_lacks_characters, page, islice(rows, len(page))))
+        return any(map(_lacks_characters, page, islice(rows, len(page)), strict=False))
 
     after = 0
     while page := await ask(BatchRowsOf(batch.id, after, _PAGE_ROWS, arguments=True)):

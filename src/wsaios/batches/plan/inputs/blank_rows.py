@@ -184,7 +184,7 @@ def empty_placeholders(row: Row, placeholders: Sequence[str], intake: RowSelecti
     try:
         values = intake.mapping.apply(row, source=intake.source)
         return [name for name in placeholders if is_blank(value_of(name, values))]
-    except (InputError, InvalidInput):
+    except InputError, InvalidInput:
         return []
 
 
@@ -197,7 +197,7 @@ def _is_blank(row: Row, prompts: Prompts, intake: RowSelection, attached_columns
     try:
         mapped = replace(row, values=intake.mapping.apply(row, source=intake.source))
         return prompts.lacks_text(mapped, intake.source)
-    except (InputError, InvalidInput):
+    except InputError, InvalidInput:
         return False
 
 

@@ -67,7 +67,7 @@ def long_passage_warning(
     try:
         model = _model(request.model or "", handler)
         too_long = [model.is_too_long(splitter.template.render(part.values)) for part in parts]
-    except (MissingExtra, ModelUnavailable):  # only the machine of a running scheduler has the model
+    except MissingExtra, ModelUnavailable:  # only the machine of a running scheduler has the model
         return None
     if not any(too_long):
         return None
@@ -81,7 +81,7 @@ def _is_built_in(request: BatchRequest, declared: Container[str]) -> bool:
     return name in BUILT_IN and not is_on_server and name not in declared
 
 
-def _model(name: str, handler: Handler) -> "MiniLm":
+def _model(name: str, handler: Handler) -> MiniLm:
     return handler.function.model if isinstance(handler.function, BuiltInHandler) else open_model(name)
 
 
@@ -94,5 +94,5 @@ def _is_instruction(text: str) -> bool:
 def _alike_labels(name: str, handler: Handler, labels: Mapping[str, str]) -> list[str]:
     try:
         return _model(name, handler).alike_labels(labels)
-    except (MissingExtra, ModelUnavailable):  # only the machine of a running scheduler has the model
+    except MissingExtra, ModelUnavailable:  # only the machine of a running scheduler has the model
         return []

@@ -51,7 +51,7 @@ class TextFinder:
         self._loop = loop
 
     @classmethod
-    def in_ledger(cls, url: str) -> "TextFinder":
+    def in_ledger(cls, url: str) -> TextFinder:
         """Return a finder that only reads the ledger, and creates none."""
 
         async def ask(request: StoredTextsOf) -> list[StoredText | None]:

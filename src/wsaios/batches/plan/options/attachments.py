@@ -272,7 +272,7 @@ def _inline_content(text: str) -> bytes | None:
         return None
     try:
         data = b64decode(text if head is None else "".join(text[head.end() :].split()), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         if head is None:
             return None
         raise InvalidInput("the data URL", "is not valid base64") from None

@@ -337,7 +337,7 @@ def _with_examples_and_their_labels(request: BatchRequest, given: Source | Named
     """Return `_with_examples`. If an example has the label that was taken for the file's header, it is no header."""
     try:
         return _with_examples(request, given)
-    except (InvalidInput, InputError):
+    except InvalidInput, InputError:
         if request.labels_with_header is None:
             raise
         whole = msgspec.structs.replace(

@@ -49,6 +49,6 @@ def parse_price(field: str, given: str | Sequence[Any]) -> Price:
     try:
         kinds = _KINDS[: max(len(parts), 2)]
         return msgspec.convert(values | dict(zip(kinds, map(float, parts), strict=True)), Price)
-    except (TypeError, ValueError, msgspec.ValidationError):
+    except TypeError, ValueError, msgspec.ValidationError:
         form = "INPUT,OUTPUT[,CACHED[,CACHE_WRITE]][,CURRENCY] per million tokens, such as 0.15,0.60,0.075,USD"
         raise InvalidInput(field, f"must be {form}, not {given!r:.80}") from None

@@ -2,9 +2,8 @@
 
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from typing import Final, TypeVar
+from typing import Final
 
-T = TypeVar("T")
 _FAILURES: Final[ContextVar[tuple[list[Exception], ...]]] = ContextVar("wsaios_step_failures", default=())
 """For each step that the current code runs in, outermost first, the errors that must fail it."""
 
@@ -20,7 +19,7 @@ def fail_running_steps(error: Exception, depth: int) -> None:
         failures.append(error)
 
 
-async def raising_caught_failures(work: Callable[[], Awaitable[T]]) -> T:
+async def raising_caught_failures[T](work: Callable[[], Awaitable[T]]) -> T:
     """Await a step's function in the step's own task. An error given to `fail_running_steps` replaces its outcome."""
     failures: list[Exception] = []
     _FAILURES.set((*_FAILURES.get(), failures))

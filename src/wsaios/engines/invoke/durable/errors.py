@@ -1,9 +1,8 @@
 """Find the steps whose exceptions a function did not catch."""
 
 from collections.abc import Collection, Iterator
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
-E = TypeVar("E", bound=BaseException)
 ORIGIN: Final = "__wsaios_step__"
 _REPORTED: Final = "__wsaios_error__"
 
@@ -23,7 +22,7 @@ class Origin(NamedTuple):
     handled: bool = False
 
 
-def from_step(error: E, origin: Origin) -> E:
+def from_step[E: BaseException](error: E, origin: Origin) -> E:
     """Add an origin to an exception, and return the exception. Each enclosing step adds another."""
     vars(error)[ORIGIN] = (*vars(error).get(ORIGIN, ()), origin)
     return error

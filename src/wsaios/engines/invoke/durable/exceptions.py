@@ -39,10 +39,10 @@ class _Stored(msgspec.Struct, array_like=True):
     classes: list[tuple[str, str]]
     args: list[Any]
     attributes: dict[str, Any]
-    members: "list[_Stored]"
+    members: list[_Stored]
     numbers: dict[str, dict[str, Any]] = {}
     exact: dict[str, Any] = {}
-    errors: "dict[str, _Stored]" = {}
+    errors: dict[str, _Stored] = {}
     missing: list[str] = []
     message: str = ""
     details: list[dict[str, Any]] = []

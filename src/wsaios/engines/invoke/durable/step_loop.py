@@ -8,12 +8,10 @@ from concurrent.futures import Executor, Future
 from contextvars import ContextVar, copy_context
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, Final, ParamSpec, TypeVar
+from typing import Any, Final
 
 from wsaios.engines.invoke.blocking import CALLER, is_on_event_loop
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _CALLING_LOOP: Final[ContextVar[asyncio.AbstractEventLoop | None]] = ContextVar("wsaios_calling_loop", default=None)
 
 
@@ -37,7 +35,7 @@ class StepLoop:
         """Return whether the calling code runs on this loop."""
         return is_on_event_loop() and asyncio.get_running_loop() is self._loop
 
-    async def run(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Await `work` on this loop, from any loop. The functions of its steps run on the calling loop."""
         if self.is_current():
             return await work()
@@ -45,7 +43,7 @@ class StepLoop:
         variables.run(_CALLING_LOOP.set, asyncio.get_running_loop())
         return await asyncio.wrap_future(variables.run(_submit, self._loop, work))
 
-    def block_on(self, work: Callable[[], Awaitable[T]]) -> T:
+    def block_on[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Await `work` on this loop, and block another thread until then. Regular step functions run in that thread."""
         caller = _CallingThread()
         variables = copy_context()
@@ -68,7 +66,7 @@ class StepLoop:
             runner.run(self._closed.wait())
 
 
-async def on_calling_loop(work: Callable[[], Awaitable[T]]) -> T:
+async def on_calling_loop[T](work: Callable[[], Awaitable[T]]) -> T:
     """Await a step's function on the loop that has asked for the step, to which its connections may belong."""
     loop = _CALLING_LOOP.get()
     if loop is None:
@@ -78,11 +76,11 @@ async def on_calling_loop(work: Callable[[], Awaitable[T]]) -> T:
     return await asyncio.wrap_future(variables.run(_submit, loop, work))
 
 
-def _submit(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T]]) -> Future[T]:
+def _submit[T](loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T]]) -> Future[T]:
     return asyncio.run_coroutine_threadsafe(_while_handling(sys.exception(), work), loop)
 
 
-async def _while_handling(error: BaseException | None, work: Callable[[], Awaitable[T]]) -> T:
+async def _while_handling[T](error: BaseException | None, work: Callable[[], Awaitable[T]]) -> T:
     """Await `work` as if inside the caller's ``except`` block, which is how the journal recognizes a clean-up."""
     if error is None:
         return await work()
@@ -100,7 +98,7 @@ class _CallingThread(Executor):
     def __init__(self) -> None:
         self._jobs: SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = SimpleQueue()
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         future: Future[T] = Future()
         self._jobs.put((future, partial(fn, *args, **kwargs)))
         return future

@@ -128,7 +128,7 @@ class Stopping:
         tasks = self._branches if has_returned else self._cleaning_tasks
         awaited = {task for task in tasks if not task.done()}
         if self._status.cancelled:
-            # From Python 3.13, a cancelled `TaskGroup` that raises its tasks' errors cancels the next await too.
+            # A cancelled `TaskGroup` that raises its tasks' errors cancels the next await too.
             with suppress(asyncio.CancelledError):
                 await asyncio.sleep(0)
         if self._status.cancelled or self._status.active:

@@ -4,6 +4,7 @@ import dataclasses
 import functools
 import inspect
 import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from types import SimpleNamespace
@@ -21,11 +22,16 @@ from wsaios.kernel.tasks.signature import Argument
 _ROW: Final = "row"
 
 
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """Return a function's signature, even if its annotations use names that exist only for type checkers."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
 def parameters_of(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:
     """Return the parameters with their annotations evaluated. One that cannot be evaluated stays as it is written."""
     try:
-        parameters = inspect.signature(function).parameters
-    except (ValueError, TypeError):
+        parameters = signature_of(function).parameters
+    except ValueError, TypeError:
         # Some C functions have no signature; they receive whatever arguments the caller gives.
         return {}
     names = _globals(function)
@@ -109,7 +115,7 @@ def return_type(function: Callable[..., Any]) -> Any:
     if inspect.isclass(function):
         return function
     annotated = function if inspect.isroutine(function) else type(function).__call__
-    annotation = getattr(annotated, "__annotations__", {}).get("return", Any)
+    annotation = get_annotations(annotated, format=Format.FORWARDREF).get("return", Any)
     return annotation if annotation is Any or type(annotation) is type else _evaluated(annotation, _globals(function))
 
 

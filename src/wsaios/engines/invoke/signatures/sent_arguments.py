@@ -49,7 +49,7 @@ def warn_of_changes(handler: Registered, arguments: Mapping[str, object] | None)
             if hints or isinstance(value, _CHECKED_WITHOUT_HINTS):
                 for change in _changes(name, value, handler.convert, hints):
                     _warn(handler.name, name, change)
-        except (Exception, SystemExit):  # noqa: BLE001, S112  # the user's code; the submission reports what is invalid
+        except Exception, SystemExit:  # noqa: BLE001, S112  # the user's code; the submission reports what is invalid
             continue
 
 

@@ -66,7 +66,7 @@ class WorkerProcess:
     `lingered` is True if the process was still running when its time to exit ran out.
     """
 
-    def __init__(self, process: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, process: subprocess.Popen[bytes]) -> None:
         assert process.stdout is not None  # noqa: S101  # the process was started with pipes
         assert process.stderr is not None  # noqa: S101
         self.process = process
@@ -88,9 +88,6 @@ class WorkerProcess:
         """Return whether the process has exited, without reaping it: its pid must stay reserved until its group is
         killed.
         """
-        if not hasattr(os, "waitid"):
-            # On macOS before Python 3.13, the only way to check also reaps the process.
-            return self.process.poll() is not None
         options = os.WEXITED | os.WNOHANG | os.WNOWAIT
         try:
             return os.waitid(os.P_PID, self.process.pid, options) is not None
@@ -101,8 +98,7 @@ class WorkerProcess:
     def reap(self) -> None:
         """Wait for the process to exit and collect its status."""
         try:
-            if hasattr(os, "waitid"):
-                os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)
+            os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOWAIT)
         except ChildProcessError:
             self._reaped_elsewhere = True
         self.process.wait()

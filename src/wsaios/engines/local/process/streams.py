@@ -87,7 +87,7 @@ class OutputTail:
         try:
             for stream in self._streams:
                 stream.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._renew()
         return self._tail.take()
 

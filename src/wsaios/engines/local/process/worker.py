@@ -286,7 +286,7 @@ class Worker:
                     break
         except BlockingIOError:
             pass
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             # A worker whose pipe fails or carries invalid messages is unusable.
             self.close()
         self._on_replies(self, answers)
@@ -371,7 +371,7 @@ def _anonymous_file(name: str) -> int:
     """Return the descriptor of a new file that has no path, in memory if the platform allows."""
     try:
         return os.memfd_create(name)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         with tempfile.TemporaryFile(prefix=name) as file:
             return os.dup(file.fileno())
 
@@ -380,11 +380,11 @@ def _pidfd(pid: int) -> int | None:
     """Return a descriptor that becomes readable when the process exits, or None if the platform has no pidfd."""
     try:
         return os.pidfd_open(pid)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return None
 
 
-def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> "subprocess.Popen[bytes]":
+def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> subprocess.Popen[bytes]:
     options = spec.processes
     boot = WorkerConfig(
         theirs,

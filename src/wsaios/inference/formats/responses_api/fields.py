@@ -1,11 +1,10 @@
 """Read the fields of a Responses request, with errors that name the field."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import InvalidInput
 
-T = TypeVar("T")
 _KINDS: Final[dict[type, str]] = {
     str: "a string",
     bool: "a boolean",
@@ -15,7 +14,7 @@ _KINDS: Final[dict[type, str]] = {
 }
 
 
-def required(field: str, value: object, kind: type[T]) -> T:
+def required[T](field: str, value: object, kind: type[T]) -> T:
     """Return `value`, or raise `InvalidInput` unless it has this type."""
     if value is None:
         raise InvalidInput(field, "is missing", code="missing_required_parameter")
@@ -24,7 +23,7 @@ def required(field: str, value: object, kind: type[T]) -> T:
     return value
 
 
-def optional(field: str, value: object, kind: type[T]) -> T:
+def optional[T](field: str, value: object, kind: type[T]) -> T:
     """Return `value` as `required` does, or the type's empty value in place of null."""
     return kind() if value is None else required(field, value, kind)
 

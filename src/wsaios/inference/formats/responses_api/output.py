@@ -53,7 +53,7 @@ class Output:
         """Add the message of a chat choice, or a streamed piece of it. Raises `UnusableAnswer`."""
         try:
             self._add_choice(choice)
-        except (AttributeError, TypeError):
+        except AttributeError, TypeError:
             raise UnusableAnswer("the response is not in the OpenAI format: a message has a wrong type") from None
 
     def _add_choice(self, choice: dict[str, Any]) -> None:

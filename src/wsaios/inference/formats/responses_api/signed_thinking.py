@@ -26,5 +26,5 @@ def thinking_blocks_of(path: str, item: dict[str, Any]) -> list[dict[str, Any]]:
         return []
     try:
         return msgspec.json.decode(item["encrypted_content"].removeprefix(_PREFIX), type=list[dict[str, Any]])
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         raise InvalidInput(f"{path}.encrypted_content", "must be sent back unchanged") from None

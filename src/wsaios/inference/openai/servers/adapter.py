@@ -6,7 +6,7 @@ This is the last step before a request is sent, online or in a provider's batch.
 import re
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from wsaios.config.addresses.provider_hosts import cloud_of
 from wsaios.config.convert import key_path
@@ -42,7 +42,6 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import ModelOutput
 
-T = TypeVar("T")
 Body = dict[str, Any]
 _SMALL_VALUES: Final = frozenset({EFFORT, "temperature", "n"})
 
@@ -122,7 +121,7 @@ class Adapter:
             if name in prepared.body:
                 self._say(f"{self._model} ignores the parameter {name}")
 
-    async def send(self, send: Callable[[Body], Awaitable[T]], body: Body, *, whole: bool = False) -> T:
+    async def send[T](self, send: Callable[[Body], Awaitable[T]], body: Body, *, whole: bool = False) -> T:
         """Return what `send` returns for the first form of a request that the server accepts. A refusal is not billed.
 
         A refusal may be about the row, so what it shows is kept only once another form has worked.

@@ -106,6 +106,6 @@ def _candidates(body: bytes, name: str) -> list[_Model]:
     """
     try:
         models = msgspec.json.decode(body, type=_ModelList).data
-    except (msgspec.MsgspecError, ValueError, RecursionError):
+    except msgspec.MsgspecError, ValueError, RecursionError:
         return []
     return [model for model in models if model.id == name] or models

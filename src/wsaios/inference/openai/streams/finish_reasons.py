@@ -197,7 +197,7 @@ def _check_tool_calls(server: Server, habit: _Habit, ending: StreamEnding) -> No
 def _is_json(text: str) -> bool:
     try:
         decode_foreign(text)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return False
     return True
 

@@ -15,7 +15,7 @@ from wsaios.inference.openai.errors import ConnectionDropped
 from wsaios.kernel.ports.model import ModelOutput
 
 
-async def relay(events: AsyncGenerator[Any, None], server: Server, on_chunk: OnChunk) -> ModelOutput:
+async def relay(events: AsyncGenerator[Any], server: Server, on_chunk: OnChunk) -> ModelOutput:
     """Call `on_chunk` for each event, and return the finish reason and the token counts, with an empty response.
 
     Raises:

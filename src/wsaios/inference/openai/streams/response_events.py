@@ -33,7 +33,7 @@ def output_of(response: Any) -> ModelOutput:
     return counted(response, _REASONS.get(reason, reason), response.get("usage"), response.get("service_tier"))
 
 
-async def relay_events(events: AsyncGenerator[Any, None], server: Server, on_event: OnChunk) -> ModelOutput:
+async def relay_events(events: AsyncGenerator[Any], server: Server, on_event: OnChunk) -> ModelOutput:
     """Call `on_event` for each event but the last, and return the response in that one.
 
     Raises:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from wsaios.inference.endpoints.server import Server
 from wsaios.inference.openai.errors import ApiError
 
-Events = Callable[[Server, str, Mapping[str, Any]], AsyncGenerator[Any, None]]
+Events = Callable[[Server, str, Mapping[str, Any]], AsyncGenerator[Any]]
 """Sends a request to a path, as `HttpClient.events` does."""
 _FIELD: Final = "stream_options"
 _BAD_PARAMETER: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
@@ -21,7 +21,7 @@ class CountedStreams:
         self._events = events
         self._accepts: dict[tuple[str, str], bool] = {}
 
-    async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any, None]:
+    async def events(self, server: Server, path: str, body: Mapping[str, Any]) -> AsyncGenerator[Any]:
         """Yield the events of a request. Caps and quotas rest on the counts, so no parameter turns them off."""
         key = (server.base_url, server.model)
         given = body.get(_FIELD)

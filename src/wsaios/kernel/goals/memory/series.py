@@ -18,18 +18,18 @@ class Sums(NamedTuple):
     cubes: int = 0
 
     @classmethod
-    def of(cls, value: float, times: int = 1) -> "Sums":
+    def of(cls, value: float, times: int = 1) -> Sums:
         """Return the sums of one value. Adding those with `times=-1` takes it out again."""
         fixed = round(value * _ONE)
         return cls(times, times * fixed, times * fixed**2, times * fixed**3)
 
-    def plus(self, other: "Sums") -> "Sums":
+    def plus(self, other: Sums) -> Sums:
         """Return the sums of both sets of values."""
         return Sums(
             self.size + other.size, self.total + other.total, self.squares + other.squares, self.cubes + other.cubes
         )
 
-    def minus(self, other: "Sums") -> "Sums":
+    def minus(self, other: Sums) -> Sums:
         """Return the sums without some of the values."""
         return self.plus(Sums(-other.size, -other.total, -other.squares, -other.cubes))
 

@@ -35,7 +35,7 @@ class PostgresAddress(NamedTuple):
     schema: str
     connect_s: float = CONNECT_S
 
-    def primary_only(self) -> "PostgresAddress":
+    def primary_only(self) -> PostgresAddress:
         """Return an address that skips the replicas among its hosts, unless the user has chosen a kind of server."""
         parts = urlsplit(self.dsn)
         if parse_query(parts.query).get("target_session_attrs") or os.environ.get("PGTARGETSESSIONATTRS"):

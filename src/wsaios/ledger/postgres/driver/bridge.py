@@ -4,9 +4,8 @@ import asyncio
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-T = TypeVar("T")
 _CANCEL_TIMEOUT_S: Final = 1.0
 
 
@@ -21,7 +20,7 @@ class Bridge:
         self._lock = threading.RLock()
         self._runner: asyncio.Runner | None = None
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to completion and return its result."""
         with self._lock:
             if self._runner is None:
@@ -47,7 +46,7 @@ class Bridge:
                 loop.close()
 
 
-async def _cancel(tasks: "set[asyncio.Task[Any]]") -> None:
+async def _cancel(tasks: set[asyncio.Task[Any]]) -> None:
     """End the driver's own tasks, such as a request to cancel a statement, so that their sockets are closed."""
     for task in tasks:
         task.cancel()

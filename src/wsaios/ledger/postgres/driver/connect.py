@@ -43,7 +43,7 @@ async def connect(address: PostgresAddress, settings: Mapping[str, str]) -> Conn
     """
     try:
         connection = await _connect(address, settings)
-    except (asyncpg.ProtocolViolationError, asyncpg.FeatureNotSupportedError):
+    except asyncpg.ProtocolViolationError, asyncpg.FeatureNotSupportedError:
         # Poolers reject most settings in the startup message, unless they are configured to ignore them.
         connection = await _connect(address, {})
     try:

@@ -99,7 +99,7 @@ class Session:
     @classmethod
     async def open(
         cls, address: PostgresAddress, sql: Mapping[str, Statement], purpose: Purpose, *, prefer_primary: bool = False
-    ) -> "Session":
+    ) -> Session:
         """Connect with the settings for `purpose`. Unqualified table names resolve to the ledger's schema.
 
         With `prefer_primary`, the session is on a replica only if none of the address's hosts is a primary.

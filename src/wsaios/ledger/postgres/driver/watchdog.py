@@ -10,13 +10,12 @@ import socket
 import time
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import asyncpg
 
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS
 
-T = TypeVar("T")
 SILENT_S: Final = 3.0
 """How long a response may take before the watchdog starts checking."""
 _PROBE_TIMEOUT_S: Final = 2.0
@@ -59,7 +58,7 @@ class Watchdog:
         finally:
             self._allows_long_work = False
 
-    async def watch(self, work: Awaitable[T]) -> T:
+    async def watch[T](self, work: Awaitable[T]) -> T:
         """Await `work` and return its result. If the connection is found to be dead, terminate it, which fails `work`.
 
         Raises:
@@ -132,7 +131,7 @@ class Watchdog:
         return traffic or None
 
 
-async def cancel_and_wait(task: "asyncio.Task[Any]") -> None:
+async def cancel_and_wait(task: asyncio.Task[Any]) -> None:
     """Cancel a task that has its own connection, and wait until that connection is closed."""
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)

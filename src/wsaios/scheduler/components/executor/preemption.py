@@ -58,7 +58,7 @@ class Preemption:
         self._pending_count = 0
         self._first_timeout_us = 0
 
-    def inherit(self, old: "Preemption") -> None:
+    def inherit(self, old: Preemption) -> None:
         """Take over the preemptible calls of a previous executor."""
         self.preemptible = old.preemptible
 
@@ -260,7 +260,7 @@ class Preemption:
         self._first_timeout_us = min(timeouts_us, default=0)
         return bool(refs)
 
-    def _take_candidates(self, claim: SlotClaim, wanted: int) -> "list[_Candidate]":
+    def _take_candidates(self, claim: SlotClaim, wanted: int) -> list[_Candidate]:
         """Remove and return up to `wanted` candidates that `claim` may preempt."""
         chosen = list[_Candidate]()
         index = 0

@@ -98,7 +98,7 @@ class Yields:
             self._enqueue(ref, state)
         return state
 
-    def inherit(self, old: "Yields") -> None:
+    def inherit(self, old: Yields) -> None:
         """Take over the suspended calls of a previous executor and queue them by the current ordering."""
         self.lifted = old.lifted
         for ref in self._ready_index.slots:

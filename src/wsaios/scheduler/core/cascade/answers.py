@@ -114,7 +114,7 @@ def _is_same_json(first: Any, second: Any) -> bool:
 def _decoded(result: bytes) -> Any:
     try:
         return _decode(result)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
 
 
@@ -132,6 +132,6 @@ def _score(logprobs: Any) -> float | None:
     try:
         values = logprobs.get("token_logprobs") or [token["logprob"] for token in logprobs["content"]]
         total = fsum(values)
-    except (AttributeError, KeyError, TypeError, ValueError, OverflowError):
+    except AttributeError, KeyError, TypeError, ValueError, OverflowError:
         return None
     return total if values and isfinite(total) else None

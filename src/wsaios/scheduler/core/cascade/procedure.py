@@ -45,7 +45,7 @@ _RECALL_REASON: Final = "the cheap model has given it a label whose recall is pr
 _TRAINING_REASON: Final = "a classifier learns from its answer"
 _TOO_SMALL: Final = "the batch is too small for it to pay for itself"
 Condition = Callable[[], bool]
-ProcedureSteps = Generator[ById | Condition, QueryResult, None]
+ProcedureSteps = Generator[ById | Condition, QueryResult]
 """A generator that yields either a ledger query, and is then sent its answer, or a condition to wait for."""
 
 

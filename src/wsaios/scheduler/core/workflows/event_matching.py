@@ -12,7 +12,7 @@ STEP_BUDGET: Final = 200_000
 """Budget per core step for filters, and again for starting workflow steps, in expression cost units: about 10 ms."""
 Pause = Query | None
 """What a search yields: a query for the ledger, or None at a point where it may be interrupted."""
-Search = Generator[Pause, QueryResult, None]
+Search = Generator[Pause, QueryResult]
 
 
 class EventMatcher:

@@ -56,7 +56,7 @@ class LastCalls:
                 await self._records.write(changes)
         return discarded
 
-    async def _failed_rows(self, batch_id: int) -> AsyncGenerator[list[Outcome], None]:
+    async def _failed_rows(self, batch_id: int) -> AsyncGenerator[list[Outcome]]:
         """Yield pages of the failed rows that have steps."""
         batch = await self._reads.batch(batch_id)
         if batch is None:

@@ -156,7 +156,7 @@ class LiveTextService:
                     break
         return [pages.get(place) for place in range(len(request.cursors))]
 
-    async def follow(self, request: ReadTexts) -> AsyncGenerator[dict[int, TextPage], None]:
+    async def follow(self, request: ReadTexts) -> AsyncGenerator[dict[int, TextPage]]:
         """Yield the pages that follow the cursors, by index, and then each next page until the request's time is over.
 
         An item may be empty, and the first comes at once. The iteration stops early once all the tasks have ended.

@@ -135,7 +135,7 @@ class ChatReader:
                 turns.append(records.turn_in(parts))
         return turns[::-1], False
 
-    async def _records_by_turn(self, prefix: str, before: str) -> AsyncGenerator[list[Record], None]:
+    async def _records_by_turn(self, prefix: str, before: str) -> AsyncGenerator[list[Record]]:
         """Yield the records of each turn in the order of their keys, beginning with the last turn."""
         parts: list[Record] = []
         while page := await self._records.scan(records.CHATS, prefix, before, _PAGE_RECORDS, descending=True):

@@ -72,7 +72,7 @@ class _Scanner:
             if first_arguments := view.row.body.first_arguments:
                 fields |= decode_fields(first_arguments)
             return self._conditions.match(fields)
-        except (msgspec.DecodeError, InvalidInput, RecursionError):
+        except msgspec.DecodeError, InvalidInput, RecursionError:
             return False  # its arguments were erased, or are not an object
 
     async def _with_blobs(self, tenant: str, arguments: bytes) -> bytes:

@@ -71,7 +71,7 @@ class Classifier:
         labels = [self._names[number] for number in probabilities.argmax(axis=1)]
         margins = (ordered[:, -1] - ordered[:, -2]).tolist()
         sought_probabilities = probabilities[:, [name in sought for name in self._names]].sum(axis=1).tolist()
-        return dict(zip(vectors, map(Prediction, labels, margins, sought_probabilities), strict=True))
+        return dict(zip(vectors, map(Prediction, labels, margins, sought_probabilities, strict=True), strict=True))
 
     @contextmanager
     def _one_thread(self) -> Iterator[None]:

@@ -5,7 +5,7 @@ layers and the words keep those. With few examples of each label they mislead, s
 """
 
 from collections.abc import Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,7 +15,7 @@ from sklearn.preprocessing import normalize
 
 from wsaios.kernel.batches.classifier import MAX_WORD_CHARS
 
-Matrix: TypeAlias = NDArray[np.float32]
+type Matrix = NDArray[np.float32]
 
 _EXAMPLES_FOR_EQUAL_WEIGHT: Final = 50
 """With so many examples of each label, the layers have the same squared length as the vector."""

@@ -86,12 +86,12 @@ class FitService:
             predictions |= await asyncio.to_thread(classifier.predict, part, fit.sought)
         return predictions
 
-    async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, "array[float]"]]:
+    async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, array[float]]]:
         for start in range(0, len(rows), _CHUNK_ROWS):
             query = EntriesOfRows(fit.batch, fit.handler, tuple(rows[start : start + _CHUNK_ROWS]))
             yield await self._reads.in_thread(_read_vectors, self._reads.blocking, query)
 
 
-def _read_vectors(reads: Reads, query: EntriesOfRows) -> dict[int, "array[float]"]:
+def _read_vectors(reads: Reads, query: EntriesOfRows) -> dict[int, array[float]]:
     entries = sorted(reads.asked(query).entries, key=lambda entry: entry.task)
     return {entry.task: array("f", _decode_vector(entry.data)) for entry in entries if entry.data}

@@ -4,17 +4,16 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from wsaios.kernel.errors import LedgerUnavailable
 from wsaios.scheduler.runtime.loop import Loop
 
-T = TypeVar("T")
 _RETRY_S: Final = 0.5
 _GIVE_UP_AFTER_S: Final = 10.0
 
 
-async def read_with_retry(
+async def read_with_retry[T](
     loop: Loop, read: Callable[..., Awaitable[T]], *arguments: object, until_s: float = math.inf
 ) -> T:
     """Return the result of `read`, retrying while the loop is reconnecting to the ledger and for 10 s more.

@@ -2,10 +2,10 @@
 
 import time
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, NamedTuple
+from typing import Final, NamedTuple
 
 from wsaios.kernel.ids import Prefix, encode
-from wsaios.kernel.reports.search_page import SearchPage, View, page_of
+from wsaios.kernel.reports.search_page import Searchable, SearchPage, page_of
 from wsaios.kernel.reports.views import moment
 
 TIME_LIMIT_S: Final = 1.0
@@ -14,7 +14,7 @@ _MAX_ROWS: Final = 500
 _TARGET_BYTES: Final = 2 << 20
 
 
-class Scanned(NamedTuple, Generic[View]):
+class Scanned[View: Searchable](NamedTuple):
     """The matches among some consecutive rows, the last of those rows, and the size of the data that was read."""
 
     matches: list[View]
@@ -24,7 +24,7 @@ class Scanned(NamedTuple, Generic[View]):
     is_end: bool
 
 
-async def timed_scan(
+async def timed_scan[View: Searchable](
     scan_rows: Callable[[int, int], Awaitable[Scanned[View] | None]], kind: Prefix, cursor: int, limit: int
 ) -> SearchPage[View]:
     """Call ``scan_rows(cursor, rows)`` until there are `limit` matches, the rows run out or the time is up.

@@ -35,7 +35,7 @@ class RowBuffer:
         self._size_bytes = 0
         self.rows: list[bytes] = []
 
-    async def chunks(self, rows: Rows) -> AsyncGenerator[tuple[list[bytes], int], None]:
+    async def chunks(self, rows: Rows) -> AsyncGenerator[tuple[list[bytes], int]]:
         """Read the rows, and yield each chunk with its size in bytes."""
         clock = asyncio.get_running_loop().time
         until_s = clock() + _YIELD_EVERY_S

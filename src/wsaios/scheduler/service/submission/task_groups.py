@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -14,7 +14,6 @@ from wsaios.kernel.tasks.task import MODEL, HandlerSpec, NewTask
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.posting import post
 
-Caller = TypeVar("Caller")
 BuildTask = Callable[[str, Mapping[str, object], Mapping[str, Any]], NewTask]
 _OWN_OPTIONS: Final = frozenset({"idempotency_key", "traceparent"})
 """The options that usually differ from task to task, and on which the check of no other option depends."""
@@ -26,13 +25,13 @@ def shared_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 @dataclass
-class _Group(Generic[Caller]):
+class _Group[Caller]:
     callers: list[Caller] = field(default_factory=list)
     tasks: list[NewTask] = field(default_factory=list)
     size_bytes: int = 0
 
 
-class TaskGroups(Generic[Caller]):
+class TaskGroups[Caller]:
     """The tasks that are submitted within one callback of the event loop, each with a value that names its caller.
 
     Tasks with idempotency keys are a group of their own, because they wait for a query, and the others need not.
@@ -115,7 +114,7 @@ class TaskGroups(Generic[Caller]):
         self._bytes_left -= size_bytes
         return True
 
-    def post(self) -> list[tuple[list[Caller], "asyncio.Future[list[int | Exception]]"]]:
+    def post(self) -> list[tuple[list[Caller], asyncio.Future[list[int | Exception]]]]:
         """Post the tasks added so far. Return the callers of each group, and a future with an id or error for each."""
         groups = [group for group in (self._without_keys, self._with_keys) if group.tasks]
         if groups:
@@ -123,5 +122,5 @@ class TaskGroups(Generic[Caller]):
             self._with_keys = _Group()
         return [(group.callers, self._post_group(group)) for group in groups]
 
-    def _post_group(self, group: _Group[Caller]) -> "asyncio.Future[list[int | Exception]]":
+    def _post_group(self, group: _Group[Caller]) -> asyncio.Future[list[int | Exception]]:
         return post(self._loop, lambda token: SubmitGroup(token, group.tasks), len(group.tasks), group.size_bytes)

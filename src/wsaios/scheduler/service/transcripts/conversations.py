@@ -33,7 +33,7 @@ class ModelCall:
     output: list[Message]
     conversation_name: str | None
     conversation: int = 0
-    earlier: "ModelCall | None" = None
+    earlier: ModelCall | None = None
     answer_at: int = 0
 
 

@@ -191,5 +191,5 @@ def _has_changed(listed: Listed, since_us: int | None) -> bool:
 def _decode_cursor(cursor: str) -> _Cursor:
     try:
         return msgspec.json.decode(bytes.fromhex(cursor), type=_Cursor) if cursor else _Cursor(-1, "")
-    except (ValueError, msgspec.MsgspecError):
+    except ValueError, msgspec.MsgspecError:
         raise InvalidInput("cursor", f"must be the `next` of an earlier page, not {cursor!r:.80}") from None

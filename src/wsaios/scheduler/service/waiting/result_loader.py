@@ -17,7 +17,7 @@ class ResultLoader(SharedQuery[int, Closed]):
         self._reads = reads
         self._blobs = BlobReader(reads)
 
-    async def _read_outcomes(self, task_ids: list[int]) -> "dict[int, Closed | BaseException]":
+    async def _read_outcomes(self, task_ids: list[int]) -> dict[int, Closed | BaseException]:
         rows, unknown = await self._reads.ends(task_ids)
         ends: dict[int, Closed | BaseException] = {task_id: UnknownTask(encode(task_id)) for task_id in unknown}
         for outcome, result, handler in rows:

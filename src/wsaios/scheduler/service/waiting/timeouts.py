@@ -3,16 +3,15 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from wsaios.definitions.calls import check_timeout
 from wsaios.kernel.errors import NotRunning, OperatorError
 
-T = TypeVar("T")
 _CHECK_TIMEOUT_S: Final = 1.0
 
 
-async def wait_with_timeout(
+async def wait_with_timeout[T](
     timeout_s: float | None, wait: Callable[[], Awaitable[T]], check: Callable[[], Awaitable[T | None]], what: str
 ) -> T:
     """Await `wait` for up to `timeout_s`, then call `check` once. `check` returns None for unfinished work.

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -15,7 +15,6 @@ from wsaios.kernel.workflows.run import WHOLE, Run, StepRow
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.shared_query import SharedQuery
 
-V = TypeVar("V")
 PAGE: Final = 5000
 _MAX_SHARED_ROWS: Final = 100
 """A caller that needs more rows gets its own queries, so that it delays no others."""
@@ -25,7 +24,7 @@ _SMALL_BYTES: Final = 16 << 10
 """A definition up to this size is decoded on the event loop."""
 
 
-class _RowsById(Generic[V]):
+class _RowsById[V]:
     """Reads a few rows in a query that callers share, and many in pages."""
 
     def __init__(self, read: Callable[[list[int]], Awaitable[dict[int, V]]]) -> None:

@@ -102,7 +102,7 @@ class TriggerService:
         view: TriggerView = await self.declare(spec)
         return view
 
-    def declare(self, spec: TriggerSpec) -> "asyncio.Future[Any]":
+    def declare(self, spec: TriggerSpec) -> asyncio.Future[Any]:
         """Declare a trigger without checking its target, which may be published later. Invalid input raises at once."""
         if self._parsers is not None:
             compile_trigger(spec, self._parsers)

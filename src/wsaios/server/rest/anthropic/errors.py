@@ -46,7 +46,7 @@ def translated_error(response: Response) -> Response:
     """Return an error response of the chat API in Anthropic's form, with the same status, message and headers."""
     try:
         message = msgspec.json.decode(response.body, type=dict[str, dict[str, Any]])["error"]["message"]
-    except (msgspec.MsgspecError, KeyError):
+    except msgspec.MsgspecError, KeyError:
         # A proxy between a standby and its leader may have answered.
         message = bytes(response.body).decode(errors="replace")
     headers = {name: value for name, value in response.headers.items() if not name.startswith("content-")}

@@ -57,7 +57,7 @@ class ForwardedStream:
         """Return the last events of a stream that failed on this side."""
         return self._format.failure(document)
 
-    async def chunks(self) -> AsyncGenerator[list[bytes], None]:
+    async def chunks(self) -> AsyncGenerator[list[bytes]]:
         """Yield as `OnlineCalls.answer` does, which answers instead if the request could not be sent.
 
         Raises:
@@ -77,7 +77,7 @@ class ForwardedStream:
             reason = "the connection to the leading service was lost before the answer was complete"
             raise TaskFailed("", "failed", "ConnectionDropped", reason) from None
 
-    async def _read(self, response: aiohttp.ClientResponse) -> AsyncGenerator[list[bytes], None]:
+    async def _read(self, response: aiohttp.ClientResponse) -> AsyncGenerator[list[bytes]]:
         async with response:
             if response.status != HTTPStatus.OK:
                 headers = {name: response.headers[name] for name in _RESPONSE_HEADERS if name in response.headers}
@@ -89,7 +89,7 @@ class ForwardedStream:
                 chunks = [chunk for event in events if (chunk := event.partition(b"data: ")[2])]
                 yield [self._format.events(chunks)] if chunks else []
 
-    async def _through_ledger(self) -> AsyncGenerator[list[bytes], None]:
+    async def _through_ledger(self) -> AsyncGenerator[list[bytes]]:
         async with aclosing(self._call.gateway.online.answer(self._call.guard, self._online)) as answer:
             async for chunks in answer:
                 yield [self._format.events(chunks)] if chunks else []

@@ -1,6 +1,6 @@
 """The paging of the OpenAI API's lists."""
 
-from typing import Generic, Literal, Protocol, TypeVar
+from typing import Literal, Protocol
 
 import msgspec
 
@@ -12,10 +12,7 @@ class _Identified(Protocol):
     id: str
 
 
-T = TypeVar("T", bound=_Identified)
-
-
-class ListPage(msgspec.Struct, Generic[T]):
+class ListPage[T: _Identified](msgspec.Struct):
     """A part of a list. If it `has_more`, pass `last_id` as `after` to get the next part."""
 
     data: list[T]
@@ -25,7 +22,7 @@ class ListPage(msgspec.Struct, Generic[T]):
     object: Literal["list"] = "list"
 
 
-def list_page(items: list[T], *, has_more: bool) -> ListPage[T]:
+def list_page[T: _Identified](items: list[T], *, has_more: bool) -> ListPage[T]:
     """Return a page of these items."""
     return ListPage(items, items[0].id if items else None, items[-1].id if items else None, has_more)
 

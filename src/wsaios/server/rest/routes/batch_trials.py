@@ -102,7 +102,7 @@ async def _trial(call: Call, batch: BatchView) -> Trial:
 
 class _Expected(msgspec.Struct):
     column: str
-    others: tuple["_Expected", ...] = ()
+    others: tuple[_Expected, ...] = ()
 
 
 class _UploadMeta(msgspec.Struct):

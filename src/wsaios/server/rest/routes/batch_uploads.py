@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import sha256
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 from starlette.datastructures import FormData, UploadFile
@@ -41,7 +41,6 @@ from wsaios.server.rest.row_work import bounded_calls, paced
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
 
-T = TypeVar("T")
 routes: Final = Routes("batches")
 MAX_JSON_ROWS: Final = 100_000
 _CHUNK_ROWS: Final = 500
@@ -281,7 +280,7 @@ async def check_rows(call: Call, handler: str, rows: Iterable[Mapping[str, Any]]
     await in_thread(call, call.gateway.catalog.check_rows, handler, calls)
 
 
-async def in_thread(call: Call, work: Callable[..., T], *arguments: Any) -> T:
+async def in_thread[T](call: Call, work: Callable[..., T], *arguments: Any) -> T:
     """Call `work` in the tenant's turn. Its small requests have turns of their own, apart from its large ones."""
     is_file = call.request.url.path.endswith("/upload")
     return await in_turn(
@@ -304,7 +303,7 @@ def _prose(form: FormData, name: str) -> str | None:
     return _text(form, name).replace("\r\n", "\n") or None
 
 
-def _converted(form: FormData, name: str, kind: type[T]) -> T | None:
+def _converted[T](form: FormData, name: str, kind: type[T]) -> T | None:
     text = _text(form, name)
     try:
         return msgspec.convert(text, kind, strict=False) if text else None

@@ -217,7 +217,7 @@ async def cancel_backfill(call: Call, name: Name) -> BackfillTimes:
 async def _with_last_work(call: Call, trigger: ListedTrigger) -> ListedTrigger:
     try:
         last_work = await _state_of(call, trigger.last_started) if trigger.last_started else None
-    except (UnknownTask, UnknownBatch, UnknownRun):
+    except UnknownTask, UnknownBatch, UnknownRun:
         last_work = None
     return msgspec.structs.replace(trigger, last_work=last_work)
 

@@ -93,4 +93,4 @@ def dictionary_at(holder: Any, key: str) -> dict[str, Any]:
 
 def value_at(holder: Any, key: str) -> Any:
     """Return a value of one of pypdf's dictionaries, or None. Unlike `get`, this follows a reference."""
-    return holder[key] if key in holder else None  # noqa: SIM401
+    return holder[key] if key in holder else None

@@ -45,7 +45,7 @@ class _Drawn(NamedTuple):
     handle: Any
     kind: int
     is_painted_text: bool
-    form: "_Drawn | None"
+    form: _Drawn | None
     position: int
 
 

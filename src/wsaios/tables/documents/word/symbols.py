@@ -34,7 +34,7 @@ def inserted_symbol(code: str, font: str) -> str:
     """Return the sign with this hexadecimal code, as Insert Symbol stores it."""
     try:
         character = chr(int(code, 16))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return UNKNOWN
     sign = in_font(character, font)
     return UNKNOWN if ord(sign) in _PRIVATE else sign

@@ -62,7 +62,7 @@ def digests_of(
         return data or _encoded(value, task_id, _encode_any_keys)
 
     labelled = [_encode(name) + in_full(by_name[name], named[name]) for name in sorted(named)]
-    fingerprint = _hash([*map(in_full, by_position, positional), *labelled])
+    fingerprint = _hash([*map(in_full, by_position, positional, strict=True), *labelled])
     return Digests(_hash([*implicit, *by_position, *by_name.values()]), fingerprint)
 
 

@@ -24,7 +24,7 @@ def with_sorted_sets(plain: object, source: object) -> object:
         return {key: with_sorted_sets(item, _field(source, key)) for key, item in plain.items()}
     if not isinstance(source, list | tuple | set | frozenset) or len(source) != len(plain):
         return plain
-    items = list(map(with_sorted_sets, plain, source))
+    items = list(map(with_sorted_sets, plain, source, strict=True))
     return sorted(items, key=canonical_json) if isinstance(source, set | frozenset) else items
 
 

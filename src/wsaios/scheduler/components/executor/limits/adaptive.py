@@ -128,7 +128,7 @@ class AdaptiveLimit:
         self._logged_us = now_us
         return True
 
-    def inherit(self, old: "AdaptiveLimit") -> None:
+    def inherit(self, old: AdaptiveLimit) -> None:
         """Take over the requested wait of a previous limit, and all that it has learned if the settings are equal."""
         for name in self.__slots__ if old.how == self.how else ("closed_us",):
             setattr(self, name, getattr(old, name))

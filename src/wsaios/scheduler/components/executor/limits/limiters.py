@@ -237,7 +237,7 @@ class Limiters:
         }
         return [self._view(name, now_us) for name in sorted(names)]
 
-    def inherit(self, old: "Limiters") -> None:
+    def inherit(self, old: Limiters) -> None:
         """Take over the rate usage and learned limits of a previous executor. `recount` rebuilds the rest."""
         self.usage.inherit(old.usage, self._per_us)
         # Handler limits are not registered yet, so keep the old limiters until they are.

@@ -42,7 +42,7 @@ class Usage:
                 per_us, cells = value
                 self._store(key, per_us, [(end, amount) for end, amount in cells])
 
-    def inherit(self, old: "Usage", per_us: Callable[[str, str], int | None]) -> None:
+    def inherit(self, old: Usage, per_us: Callable[[str, str], int | None]) -> None:
         """Take over a previous executor's usage and rewrite it in the next commit, in case its last commits failed.
 
         `per_us` returns the current period of a rate by limit and unit, or None if unknown. Usage that was counted over

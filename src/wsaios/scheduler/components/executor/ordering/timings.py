@@ -114,7 +114,7 @@ class Timings:
         if queue is not None:
             queue.charge(shard.tenant, -charged)
 
-    def inherit(self, old: "Timings") -> None:
+    def inherit(self, old: Timings) -> None:
         """Take over the measurements of a previous executor."""
         kept = {name: getattr(self, name) for name in ("_queues", "charges_tenants", "records_shares")}
         self.__dict__.update(old.__dict__ | kept)

@@ -130,7 +130,7 @@ class InputSizes:
 
     def _remember(self, task: Task, size: InputSize) -> None:
         self._sizes[task.id] = task, size
-        self._largest = InputSize(*map(max, self._largest, size))
+        self._largest = InputSize(*map(max, self._largest, size, strict=True))
 
     def _drop_finished(self) -> None:
         """Forget the tasks that have left memory, unless their calls go on, as after a cancellation."""

@@ -51,7 +51,7 @@ class OnlineSizes:
         """Note the size of a call that is being accepted. An output of 0 tokens stands for no limit."""
         try:
             limits = _decode_request(new.payload).body
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             limits = _OutputLimits()
         limit = limits.max_completion_tokens or limits.max_output_tokens or limits.max_tokens or 0
         text, attachments = _ATTACHMENT.subn(b"", new.payload)
