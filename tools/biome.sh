@@ -2,7 +2,7 @@
 # Run Biome, the formatter and linter for JavaScript. The first run installs it from npm into the virtual environment.
 # Usage: tools/biome.sh VENV ARGUMENT...
 set -eu
-version=2.6.11
+version=2.6.13
 
 say() { printf '%s\n' "$*" >&2; }
 prefix=$(cd "$1" && pwd)/biome
@@ -10,9 +10,8 @@ biome=$prefix/node_modules/.bin/biome
 shift
 
 if [ "$("$biome" --version 2>/dev/null)" != "Version: $version" ]; then
-    "$(dirname "$0")/apt_install.sh" npm
     if ! command -v node >/dev/null || ! command -v npm >/dev/null; then
-        say "Checking the JavaScript needs Node.js and npm. Install them, and run this again."
+        say "Checking the JavaScript needs Node.js 26 and npm. Install them, and run this again."
         exit 1
     fi
     say "Installing for the checks: Biome $version"

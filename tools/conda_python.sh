@@ -1,5 +1,5 @@
 #!/bin/sh
-# Install a version of Python from conda-forge into build/, and print its path. Without micromamba, print python3.
+# Install a version of Python from conda-forge into build/, and print its path. Without micromamba, print its usual name.
 # These builds are optimized, so the tests take less time than on one that pyenv has compiled with its defaults.
 # Usage: tools/conda_python.sh VERSION
 set -eu
@@ -7,8 +7,7 @@ version=$1
 prefix=$(cd "$(dirname "$0")/.." && pwd -P)/build/python$version
 
 if ! command -v micromamba >/dev/null; then
-    echo "micromamba is not installed, so python3 is used in place of Python $version." >&2
-    echo python3
+    echo "python$version"
     exit 0
 fi
 if [ ! -x "$prefix/bin/python" ]; then

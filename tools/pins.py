@@ -14,7 +14,6 @@ import tomllib
 from importlib import metadata
 from pathlib import Path
 
-from packaging.markers import Marker
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -23,12 +22,6 @@ VERSIONS = ROOT / "constraints" / "versions.txt"
 PROJECT = "wsaios"
 GPU_LIBRARIES = ("cuda-", "nvidia-", "triton")
 """Only some builds of torch need these, and those pin them. A pin here would conflict with the other builds."""
-NEWEST_PYTHON = "3.15"
-ON_NEWEST_PYTHON = {"numpy": "2.6.0", "scipy": "1.18.1"}
-"""No release of these has wheels for both the oldest and the newest supported Python, so each has a second pin."""
-PATCHED_PYTHON = "3.11.5"
-BEFORE_PATCHED_PYTHON = {"pymdown-extensions": "12.3", "soupsieve": "2.10"}
-"""The current releases of these refuse an earlier 3.11, such as Debian 12's, so each has a second pin."""
 HEADER = """\
 # Every version that is installed, exact. Rewritten by `python -m tools.pins --write`, compared by `make pins`.
 """
@@ -38,7 +31,7 @@ def main(arguments: list[str]) -> int:
     """Compare the pins with the environment, after rewriting them if asked. Return 0 if they agree."""
     installed, reachable = resolve(ROOT / "pyproject.toml")
     if arguments == ["--write"]:
-        lines = [pin_lines(name, version) for name, version in sorted(installed.items())]
+        lines = [f"{name}=={version}\n" for name, version in sorted(installed.items())]
         VERSIONS.write_text(HEADER + "".join(lines), encoding="utf-8")
     elif arguments:
         sys.exit(f"unknown arguments {' '.join(arguments)}; usage: python -m tools.pins [--write]")
@@ -48,21 +41,6 @@ def main(arguments: list[str]) -> int:
         print(problem)
     print(f"pins: {len(pinned)} versions, {len(problems)} problems")
     return 1 if problems else 0
-
-
-def pin_lines(name: str, version: str) -> str:
-    """Return the line that pins a package, or two lines if some Python needs another version."""
-    if name in BEFORE_PATCHED_PYTHON:
-        return (
-            f'{name}=={BEFORE_PATCHED_PYTHON[name]}; python_full_version < "{PATCHED_PYTHON}"\n'
-            f'{name}=={version}; python_full_version >= "{PATCHED_PYTHON}"\n'
-        )
-    if name not in ON_NEWEST_PYTHON:
-        return f"{name}=={version}\n"
-    return (
-        f'{name}=={version}; python_version < "{NEWEST_PYTHON}"\n'
-        f'{name}=={ON_NEWEST_PYTHON[name]}; python_version >= "{NEWEST_PYTHON}"\n'
-    )
 
 
 def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
@@ -108,18 +86,18 @@ def _needs(distribution: metadata.Distribution, extra: str) -> list[Requirement]
 
 
 def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
-    """Return this Python's pins as name → version, and a message for each malformed or forbidden line."""
+    """Return the pins as name → version, and a message for each malformed or forbidden line."""
     pins: dict[str, str] = {}
     problems: list[str] = []
     for number, line in enumerate(text.splitlines(), 1):
         if not line.strip() or line.startswith("#"):
             continue
-        match = re.fullmatch(r'([a-z0-9-]+)==([A-Za-z0-9.!]+)(?:; (python(?:_full)?_version (<|>=) "[0-9.]+"))?', line)
+        match = re.fullmatch(r"([a-z0-9-]+)==([A-Za-z0-9.!]+)", line)
         if match is None:
             problems.append(f"{VERSIONS.name}, line {number}: {line!r} is not an exact pin of the form name==version")
         elif match[1].startswith(GPU_LIBRARIES):
             problems.append(f"{VERSIONS.name}, line {number}: {match[1]} is a GPU library, which must not be pinned")
-        elif match[3] is None or Marker(match[3]).evaluate():
+        else:
             pins[match[1]] = match[2]
     return pins, problems
 

@@ -7,6 +7,7 @@ import importlib
 import inspect
 import re
 import sys
+from annotationlib import Format
 from collections import Counter
 from collections.abc import Callable, Iterator
 from operator import attrgetter
@@ -159,12 +160,11 @@ def _bare(annotation: object) -> object:
         return annotation
     text = annotation if isinstance(annotation, str) else inspect.formatannotation(annotation)
     text = re.sub(r"ForwardRef\('([^']*)'[^)]*\)", r"\1", text)
-    text = re.sub(r"\*<class '(.*)'>", r"Unpack[\1]", text)  # how Python 3.11 prints it
     return _Source(re.sub(r"\b(?:[a-z_]\w*\.)+(?=\w)|[~+]", "", text))
 
 
 def _signature(name: str, value: Callable[..., object]) -> str:
-    signature = inspect.signature(value)
+    signature = inspect.signature(value, annotation_format=Format.FORWARDREF)
     parameters = [
         one.replace(annotation=_bare(one.annotation)) for one in signature.parameters.values() if one.name != "self"
     ]

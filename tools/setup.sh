@@ -8,13 +8,14 @@ cd "$(dirname "$0")/.."
 here=$(pwd -P)
 
 say() { printf '%s\n' "$*" >&2; }
-fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
+fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 14))' >/dev/null 2>&1; }
 makes_environments() { "$1" -c 'import ensurepip, venv' >/dev/null 2>&1; }
 
 # Print the first interpreter that is new enough, preferring one that can create virtual environments.
+# 3.14 comes first, because Ray and onnxruntime have no build for 3.15 yet.
 find_python() {
     spare=
-    for name in ${PYTHON:-python3 python3.11 python3.12 python3.13 python3.14 python3.15 /usr/bin/python3}; do
+    for name in ${PYTHON:-python3.14 python3 python3.15 /usr/bin/python3}; do
         fits "$name" || continue
         if makes_environments "$name"; then echo "$name"; return; fi
         spare=${spare:-$name}
@@ -39,8 +40,8 @@ add_venv() {
 make_environment() {
     python=$(find_python)
     if [ -z "$python" ]; then
-        say "error: no Python 3.11 or newer found (looked for: ${PYTHON:-python3, python3.11 to python3.15})."
-        say "       On Debian or Ubuntu run: sudo apt-get install python3 python3-venv"
+        say "error: no Python 3.14 or newer found (looked for: ${PYTHON:-python3.14, python3 and python3.15})."
+        say "       Install one from python.org, or run: uv python install 3.14"
         say "       or name one: make PYTHON=/path/to/python3 ..."
         exit 1
     fi

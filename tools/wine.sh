@@ -9,7 +9,7 @@ mkdir -p "$2"
 folder=$(cd "$2" && pwd -P)
 shift 2
 root=$(cd "$(dirname "$0")/.." && pwd -P)
-version=3.12
+version=$(cat "$root/.python-version")
 extras=documents,embeddings,fast,parquet,prices,schema,server
 
 say() { printf '%s\n' "$*" >&2; }

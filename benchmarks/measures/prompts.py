@@ -81,6 +81,8 @@ def _command(job: Job, url: str, launcher: Sequence[str]) -> list[str]:
     if client == "map":
         return [python, str(ROOT / "benchmarks" / "peers" / "map_prompts.py"), url, running, job.ledger()]
     if client == "curator":
-        subprocess.run([ROOT / "tools" / "peers.sh", python, _CURATOR, "constraints/curator.txt"], check=True)
+        # Curator pins a release of pandas that has no build for a later Python.
+        older = subprocess.check_output([ROOT / "tools" / "conda_python.sh", "3.12"], text=True).strip()
+        subprocess.run([ROOT / "tools" / "peers.sh", older, _CURATOR, "constraints/curator.txt"], check=True)
         python = str(_CURATOR / "bin" / "python")
     return [python, str(ROOT / "benchmarks" / "peers" / f"{client}_prompts.py"), url, running]

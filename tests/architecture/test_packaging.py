@@ -80,21 +80,15 @@ def test_pins_must_be_exact_versions_of_required_packages(line: str) -> None:
     assert "line 2" in problems[0]
 
 
-def test_of_two_pins_of_a_package_the_one_for_this_python_counts() -> None:
-    pinned, problems = pins.read_pins(pins.pin_lines("numpy", "1.0"))
-    assert pinned == {"numpy": pins.ON_NEWEST_PYTHON["numpy"] if sys.version_info >= (3, 15) else "1.0"}
-    assert not problems
-
-
-def test_a_package_with_one_pin_accepts_the_oldest_supported_python():
-    single_pins = set(pins.VERSIONS.read_text(encoding="utf-8").splitlines())
+def test_each_pinned_package_accepts_the_oldest_supported_python():
+    pinned = set(pins.VERSIONS.read_text(encoding="utf-8").splitlines())
     requires_python = {
         package.name: SpecifierSet(package.metadata.get("Requires-Python", ""))
         for package in metadata.distributions()
-        if f"{canonicalize_name(package.name)}=={package.version}" in single_pins
+        if f"{canonicalize_name(package.name)}=={package.version}" in pinned
     }
     assert requires_python
-    assert [name for name, versions in requires_python.items() if "3.11.0" not in versions] == []
+    assert [name for name, versions in requires_python.items() if "3.14.0" not in versions] == []
 
 
 def test_constraint_files_hold_no_address() -> None:

@@ -52,8 +52,8 @@ def test_without_a_new_enough_interpreter_it_says_what_to_install(machine: Path)
     program(machine, "python", "exit 1")
     done = set_up(machine)
     assert done.returncode == 1
-    assert "no Python 3.11 or newer found" in done.stderr
-    assert "apt-get install python3 python3-venv" in done.stderr
+    assert "no Python 3.14 or newer found" in done.stderr
+    assert "uv python install 3.14" in done.stderr
     assert not (machine / ".venv").exists()
 
 

@@ -16,7 +16,7 @@ def _workplace(tmp_path_factory):
         yield
 
 
-# CI runs only the slow tests on Python 3.11, which the case of a function needs.
+# CI runs only the slow tests on Python 3.14, which the case of a function needs.
 CASES = [
     pytest.param(entry, name, marks=[pytest.mark.slow] if name == "function" else [])
     for entry in SINGLE
@@ -26,8 +26,8 @@ CASES = [
 
 @pytest.mark.parametrize("entry, name", CASES)
 def test_a_run_stores_the_released_keys(entry, name, tmp_path):
-    if name == "function" and sys.version_info[:2] != (3, 11):
-        pytest.skip("a function is named after its bytecode, and the keys were recorded with Python 3.11")
+    if name == "function" and sys.version_info[:2] != (3, 14):
+        pytest.skip("a function is named after its bytecode, and the keys were recorded with Python 3.14")
     observe, _ = SINGLE[entry]
     assert observe(tmp_path / "work.db", name) == RELEASED[entry][name]
 

@@ -22,9 +22,9 @@ type JsonValue = NonListJson | _JsonList
 type NonListJson = str | int | float | Mapping[str, JsonValue] | None
 """A function that returns one of these is not batched."""
 type Returns[T] = Awaitable[T] | T
-type Arguments = Mapping[str, object] | None
-type Rows = Iterable[Mapping[str, object]]
-type NameOrFunction = str | Callable[..., Any]
+Arguments = Mapping[str, object] | None
+Rows = Iterable[Mapping[str, object]]
+NameOrFunction = str | Callable[..., Any]
 
 
 class _MayBeBatched(Protocol):
