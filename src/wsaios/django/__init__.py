@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 __all__ = ["Backend", "create_scheduler"]
 
 
-def create_scheduler(alias: str = "default", **options: Any) -> Scheduler:
+def create_scheduler(alias: str = "default", **options: Any) -> "Scheduler":  # noqa: UP037  # for inspect.signature
     """Set up Django, and return a scheduler that runs the tasks of the backend ``TASKS[alias]``.
 
     Name it in ``wsaios work --app``. It also runs the tasks of other backends that share its ledger, and you can add

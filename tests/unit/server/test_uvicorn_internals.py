@@ -14,7 +14,7 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 from wsaios.server.quick_path.protocol import QuickRequest
 
 DIGESTS = {
-    HttpToolsProtocol: "94f829753b070ec6",
+    HttpToolsProtocol: "807e7dcbebfe3cc2",
     RequestResponseCycle.send: "abdd8601b326a8da",
     Server.shutdown: "287fcc765b4fb49b",
 }

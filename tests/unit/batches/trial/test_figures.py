@@ -35,7 +35,7 @@ def test_one_label_for_each_row(seed):
     others = ["common", "rare", "never expected", "failed"]
     given = [each if each in others and rng.random() < 0.7 else rng.choice(others) for each in expected]
     found = score_of(expected, given, [*LABELS, "unused"]).accuracy()
-    theirs = metrics.precision_recall_fscore_support(expected, given, labels=LABELS, zero_division=nan)
+    theirs = metrics.precision_recall_fscore_support(expected, given, labels=LABELS, average=None, zero_division=nan)
     for name, values in zip(("precision", "recall", "f1", "rows"), theirs, strict=True):
         assert list(values) == by_label(found, name)
     assert found.macro_f1 == pytest.approx(metrics.f1_score(expected, given, labels=LABELS, average="macro"))
@@ -55,7 +55,7 @@ def test_several_labels_for_each_row():
     expected, given = ([rng.sample(LABELS, rng.randrange(3)) for _ in range(200)] for _ in range(2))
     found = score_of(["; ".join(each) or "none" for each in expected], given, several=True).accuracy()
     right, answers = map(MultiLabelBinarizer(classes=LABELS).fit_transform, (expected, given))
-    theirs = metrics.precision_recall_fscore_support(right, answers)
+    theirs = metrics.precision_recall_fscore_support(right, answers, average=None)
     for name, values in zip(("precision", "recall", "f1", "rows"), theirs, strict=True):
         assert list(values) == by_label(found, name)
     assert found.share == metrics.accuracy_score(right, answers)

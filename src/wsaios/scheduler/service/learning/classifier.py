@@ -15,7 +15,7 @@ from wsaios.kernel.batches.classifier import Prediction
 from wsaios.scheduler.service.learning.blas_threads import one_blas_thread
 from wsaios.scheduler.service.learning.features import Features, Matrix
 
-_INVERSE_PENALTY: Final = 30.0
+_PENALTY: Final = 1 / 30
 """Unit vectors have small coordinates, and need a weaker penalty than scikit-learn's default."""
 _MAX_ITERATIONS: Final = 1000
 _FOLDS: Final = 3
@@ -41,9 +41,7 @@ class Classifier:
         self._features = Features(earlier_layers)
         has_several_labels = len(self._names) > 1
         self._model = (
-            LogisticRegression(C=_INVERSE_PENALTY, max_iter=_MAX_ITERATIONS)
-            if has_several_labels
-            else DummyClassifier()
+            LogisticRegression(alpha=_PENALTY, max_iter=_MAX_ITERATIONS) if has_several_labels else DummyClassifier()
         )
         numbers = {name: number for number, name in enumerate(self._names)}
         if rows:
