@@ -122,7 +122,8 @@ def _walk(name: str) -> Iterator[tuple[str, ModuleType]]:
 def _public(place: str, module: ModuleType) -> Iterator[Candidate]:
     listed = getattr(module, "__all__", None)
     for name in sorted(set(vars(module) if listed is None else listed)):
-        thing = getattr(module, name, None)
+        with warnings.catch_warnings(action="ignore"):  # some names are deprecated
+            thing = getattr(module, name, None)
         own = getattr(thing, "__module__", None) == module.__name__
         if name.startswith("_") or not (listed or own) or not (inspect.isclass(thing) or inspect.isroutine(thing)):
             continue
