@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from wsaios.kernel.workflows.command_step import KEPT_BYTES, tail_of
 from wsaios.system import processes, shell, sockets
+from wsaios.system.shielding import shielded
 
 _SHOWN_CHARS: Final = 1000
 _PIPES_WAIT_S: Final = 1.0
@@ -202,7 +203,7 @@ async def _on_another_loop(run: Callable[[], Coroutine[Any, Any, Finished]]) -> 
     ended = asyncio.wrap_future(thread.submit(in_thread))
     thread.shutdown(wait=False)
     try:
-        return await asyncio.shield(ended)
+        return await shielded(ended)
     except asyncio.CancelledError:
         cancelled.set_result(None)
         await asyncio.gather(ended, return_exceptions=True)
@@ -217,7 +218,7 @@ async def _run(
     )
     try:
         # If asyncio handled a cancellation during the start, it would kill only the first process.
-        transport, _ = await asyncio.shield(starting)
+        transport, _ = await shielded(starting)
         await process.finish()
     except asyncio.CancelledError:
         if clean_up_s:

@@ -3,6 +3,8 @@
 import asyncio
 from typing import Protocol
 
+from wsaios.system.shielding import shielded
+
 
 class Resident(Protocol):
     """An instance of a model that holds memory."""
@@ -28,7 +30,7 @@ class MemoryBudget:
             return
         async with self._turn:
             while victims := self._victims(instance, size_mib):
-                await asyncio.shield(victims[0].evict())
+                await shielded(victims[0].evict())
             self._sizes_mib[instance] = size_mib
 
     def record(self, instance: Resident, size_mib: int) -> None:

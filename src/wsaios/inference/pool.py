@@ -13,6 +13,7 @@ from wsaios.inference.memory_budget import MemoryBudget
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.system.shielding import shielded
 
 Create = Callable[[int], Awaitable[Instance]]
 """Takes the index of an instance, and returns a model that is not loaded."""
@@ -108,7 +109,7 @@ class _Member:
 
     async def __aenter__(self) -> Instance:
         while self._evicting is not None:
-            await asyncio.shield(self._evicting)
+            await shielded(self._evicting)
         self.calls += 1
         if self._model is not None and not self._model.crashed:
             return self._model
@@ -117,7 +118,7 @@ class _Member:
             # Its callers may all have been cancelled by the time it fails.
             self._loading.add_done_callback(lambda task: task.cancelled() or task.exception())
         try:
-            return await asyncio.shield(self._loading)
+            return await shielded(self._loading)
         except BaseException:
             await self.__aexit__()
             raise

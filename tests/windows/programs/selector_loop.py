@@ -78,5 +78,4 @@ async def main() -> None:
         await serving
 
 
-asyncio.set_event_loop_policy(asyncio.WindowsSelectorEventLoopPolicy())
-asyncio.run(main())
+asyncio.run(main(), loop_factory=asyncio.SelectorEventLoop)

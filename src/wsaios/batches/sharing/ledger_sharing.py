@@ -20,6 +20,7 @@ from wsaios.ledger.leadership import QUIET_WAIT_S, Holder
 from wsaios.ledger.location import is_service, locate
 from wsaios.registry.working_dir import ledger_from
 from wsaios.scheduler.requests import Request
+from wsaios.system.shielding import shielded
 from wsaios.transport.retry import ConnectionLost
 
 if TYPE_CHECKING:
@@ -117,7 +118,7 @@ class LedgerSharing[R: Reached](ABC):
 
     async def _repeated[T](self, operation: Callable[[R | JoinedHost], Awaitable[T]]) -> T:
         while (connecting := self._connecting) is not None:
-            host = connecting.result() if connecting.done() else await asyncio.shield(connecting)
+            host = connecting.result() if connecting.done() else await shielded(connecting)
             try:
                 return await operation(host)
             except ConnectionLost, NotRunning, Unacknowledged:

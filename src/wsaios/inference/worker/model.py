@@ -19,6 +19,7 @@ from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Me
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.system import processes
+from wsaios.system.shielding import shielded
 
 CANCEL_GRACE_S: Final = 30.0
 """How long a cancelled call may go on before its worker is killed."""
@@ -78,7 +79,7 @@ class WorkerModel(Instance):
         """End the process, which returns all its memory."""
         self._kill()
         self._writer.close()
-        await asyncio.shield(self._reading)
+        await shielded(self._reading)
 
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Generate a text for each input."""

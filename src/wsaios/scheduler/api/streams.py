@@ -10,6 +10,7 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.requests import Ranges
 from wsaios.scheduler.service.request_arguments import arguments_of
+from wsaios.system.shielding import shielded
 
 _MAX_BUFFERED: Final = 20_000
 SubmitRows = Callable[[AsyncIterator[Mapping[str, object]]], Coroutine[Any, Any, Batch]]
@@ -47,7 +48,7 @@ class BatchFeed:
     async def seal(self) -> Batch:
         """End the input and return the accepted batch."""
         self._chunks.put_nowait(None)
-        return await asyncio.shield(self._task)
+        return await shielded(self._task)
 
     def stop(self) -> None:
         """Abort the batch unless it is already sealed."""

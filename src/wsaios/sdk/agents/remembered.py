@@ -17,6 +17,7 @@ from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.functions.durable import StepRecord
 from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
 from wsaios.scheduler.requests import NoteToolCall, StatusOf
+from wsaios.system.shielding import shielded
 
 GRACE_S = 30.0
 """How long a coroutine tool may go on after its turn was stopped."""
@@ -91,13 +92,13 @@ class RememberedCall:
         """Await a tool, and record its outcome. If the turn is stopped, the tool gets `GRACE_S` to finish."""
         tool = asyncio.create_task(self._run(body))
         try:
-            return await asyncio.shield(tool)
+            return await shielded(tool)
         except asyncio.CancelledError:
             ending = asyncio.create_task(self._end_cancelled(tool))
             # The step is cancelled once more when the handler ends.
             while not ending.done():
                 with suppress(asyncio.CancelledError):
-                    await asyncio.shield(ending)
+                    await shielded(ending)
             raise
 
     async def _run(self, body: Callable[[], Awaitable[Any]]) -> Any:

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 
 from wsaios.kernel.errors import NotPossible
 from wsaios.scheduler.runtime.lifecycle import Lifecycle
+from wsaios.system.shielding import shielded
 
 AsyncAction = Callable[[], Awaitable[None]]
 
@@ -44,7 +45,7 @@ class Startup:
         self.check()
         if self._starting is None or self._starting.done():
             self._starting = asyncio.ensure_future(start())
-        await asyncio.shield(self._starting)
+        await shielded(self._starting)
 
     async def then(self, end: AsyncAction, *, stops: bool, waits: bool = True) -> None:
         """Run `end`, a stop or drain, once no start is in progress; no new work begins meanwhile.
@@ -59,7 +60,7 @@ class Startup:
         self._queued[queued] = stops
         queued.add_done_callback(self._queued.pop)
         if waits:
-            await asyncio.shield(queued)
+            await shielded(queued)
 
     async def _after(self, starting: asyncio.Future[None], end: AsyncAction) -> None:
         await asyncio.wait((starting,))

@@ -10,6 +10,7 @@ from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
 from wsaios.server.access.rules import NEVER, RULES, decides_approval
 from wsaios.server.access.viewers import Inputless, workflow_outline
+from wsaios.system.shielding import shielded
 
 
 class Guard(Caller):
@@ -42,7 +43,7 @@ class Guard(Caller):
         # A caller must not avoid the log by disconnecting once the change is made.
         task = asyncio.ensure_future(audited())
         task.add_done_callback(_retrieve_exception)
-        return await asyncio.shield(task)
+        return await shielded(task)
 
     async def definition_or_outline(self, version: str) -> bytes:
         """Return a workflow's definition or, for a viewer, only its graph."""

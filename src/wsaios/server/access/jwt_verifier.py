@@ -10,6 +10,7 @@ from wsaios.config.sections.access import JwtConfig
 from wsaios.kernel.errors import InvalidInput, MissingExtra, Unauthenticated
 from wsaios.server.access.identity import Identity
 from wsaios.server.access.jwt_claims import identity_of
+from wsaios.system.shielding import shielded
 
 try:
     import jwt
@@ -73,7 +74,7 @@ class JwtVerifier:
         if wanted and now_s - self._tried_s >= _FETCH_INTERVAL_S and (self._fetching is None or self._fetching.done()):
             self._fetching = asyncio.create_task(asyncio.to_thread(self._fetch))
         if key_id not in self._keys and self._fetching is not None:
-            await asyncio.shield(self._fetching)
+            await shielded(self._fetching)
         if key_id not in self._keys:
             raise Unauthenticated(f"the token is not valid: {self._fault or 'its signing key is unknown'}")
         return self._keys[key_id]

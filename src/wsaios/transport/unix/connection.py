@@ -30,6 +30,7 @@ from wsaios.scheduler.api.messages import (
 )
 from wsaios.scheduler.requests import AnyRequest, BatchAbort, BatchOpen, FollowEnd, FollowOpen, Request
 from wsaios.system import sockets
+from wsaios.system.shielding import shielded
 from wsaios.transport.retry import ConnectionLost
 from wsaios.transport.unix.frames import MAX_ANSWER_BYTES, BadFrame, FrameReader, FrameWriter
 
@@ -145,7 +146,7 @@ class Connection(asyncio.Protocol):
 
     async def closed(self) -> None:
         """Wait until the connection is closed."""
-        await asyncio.shield(self._gone)
+        await shielded(self._gone)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the transport of the new connection."""

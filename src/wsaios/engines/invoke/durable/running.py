@@ -9,6 +9,7 @@ from typing import Any, Final
 from wsaios.engines.invoke.durable.order import let_others_react
 from wsaios.engines.invoke.durable.step_functions import StepCall
 from wsaios.kernel.functions.durable import StepRecord
+from wsaios.system.shielding import shielded
 
 Outcome = StepRecord | BaseException
 _CHECK_S: Final = 0.1
@@ -37,7 +38,7 @@ class RunningSteps:
         self.tasks[name] = task = asyncio.create_task(work)
         task.add_done_callback(partial(self._forget, name, call))
         try:
-            return await asyncio.shield(task)
+            return await shielded(task)
         except asyncio.CancelledError:
             call.cancelled = not self._failures
             if task.done() or self._failures or not call.interruptible:

@@ -14,6 +14,7 @@ from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.scheduler import requests
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.storage.records import RecordService
+from wsaios.system.shielding import shielded
 
 _KEPT_US: Final = 7 * 86_400 * 1_000_000
 """How long the record of an unused lock is kept.
@@ -53,7 +54,7 @@ class LockService:
         # the old record.
         change = asyncio.ensure_future(self._change(request.verb, key, check_name("holder", request.holder), lease_us))
         change.add_done_callback(lambda done: done.cancelled() or done.exception())
-        return await asyncio.shield(change)
+        return await shielded(change)
 
     async def _change(self, verb: LockVerb, key: str, holder: str, lease_us: int) -> int:
         async with self._mutexes.setdefault(key, asyncio.Lock()):
