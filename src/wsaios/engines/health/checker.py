@@ -33,7 +33,7 @@ class Checker[K: Hashable]:
 
     def inherit(self, key: K, old: Checker[K], old_key: K) -> None:
         """Continue from what another checker has found for the same server."""
-        self._failures[key] = old._failures.get(old_key, 0)  # the same class
+        self._failures[key] = old._failures.get(old_key, 0)
         if old_key in old.verdicts:
             self.verdicts[key] = old.verdicts[old_key]
 
