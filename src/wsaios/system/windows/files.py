@@ -106,7 +106,7 @@ def _retried(action: Callable[[], Any]) -> Any:
 
 
 def file_id(path: Path) -> str:
-    """Return the file's volume and index, or an empty string if it is missing. 0.15.0 expects it in this form."""
+    """Return the file's volume and index, or an empty string if it is missing. A client sends it to the scheduler."""
     info = (DWORD * 13)()  # BY_HANDLE_FILE_INFORMATION
     try:
         handle = api.create_file(str(path), 0, _SHARE_ALL, None, _OPEN_EXISTING, 0, None)
