@@ -24,6 +24,7 @@ COMMITS = {
     "0.13.0": "fba917f1",
     "0.14.0": "33b92843",
     "0.15.0": "ec028eefc",
+    "0.16.0": "65dde4a5b",
 }
 PREVIOUS = list(COMMITS)[-1]
 

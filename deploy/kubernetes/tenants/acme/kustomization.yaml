@@ -6,4 +6,4 @@ resources:
   - ../../base
   - operators.yaml
 images:
-  - {name: wsaios, newName: wsaios, newTag: 0.16.0}  # where you pushed the image
+  - {name: wsaios, newName: wsaios, newTag: 0.17.0}  # where you pushed the image
