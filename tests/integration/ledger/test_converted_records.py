@@ -8,7 +8,7 @@ import msgspec
 import psycopg
 
 from tests.polling import eventually
-from wsaios import AsyncClient, Context, Scheduler
+from wsaios import Context, Scheduler
 from wsaios.kernel.costs.usage import BILLION, Spend
 from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.ids import decode
@@ -138,10 +138,12 @@ async def test_a_goal_is_charged_with_its_unfinished_cycle_unless_it_has_been(ur
     progress = {"cycles": 3, "tokens": 5, "cost": 0.1}
     plans = plan("first"), plan("later"), plan("charged", accounted=True)
     before_migration(url, *plans, fact("progress", "later", progress), fact("progress", "charged", progress))
-    async with AsyncClient(url) as client:
-        await client.pause("all")  # migrates the ledger, but pursues no goal
     with connected(url) as connection:
-        if not url.startswith("sqlite"):
+        if url.startswith("sqlite"):
+            connection.execute(migrations("sqlite")[16])
+        else:
+            connection.execute(migrations("postgres")[23])
+            connection.execute("INSERT INTO migration (version) VALUES (24)")
             connection.execute(migrations("postgres")[23])  # as the tables' owner may
         query = "SELECT CAST(value AS text) FROM fact WHERE component = 'progress' ORDER BY key"
         stored = [json.loads(value) for (value,) in connection.execute(query)]
