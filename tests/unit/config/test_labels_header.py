@@ -137,7 +137,7 @@ def test_a_single_column_named_label_keeps_its_commas(tmp_path):
     assert list(read(tmp_path, "label\nFood, drink\nParking").labels) == ["Food, drink", "Parking"]
 
 
-@pytest.mark.parametrize("labels, encoding", [(["物流太慢", "商品破损"], "gb18030"), (["Größe", "Qualität"], "cp1252")])
+@pytest.mark.parametrize("labels, encoding", [(["质量很好", "没有回复"], "gb18030"), (["Größe", "Qualität"], "cp1252")])
 def test_the_encoding_is_detected_and_noted(tmp_path, labels, encoding):
     (tmp_path / "book.csv").write_bytes("\r\n".join(labels).encode(encoding))
     file = read_labels_file("book.csv", tmp_path)

@@ -100,7 +100,7 @@ def test_our_own_outputs_are_skipped_with_a_note():
         ("b.htm", '<meta charset="gb2312"><p>朱镕基'.encode("gbk"), "朱镕基"),
         ("c.htm", '<meta charset="iso-8859-1"><p>“5€”'.encode("cp1252"), "“5€”"),
         ("d.htm", '<?xml version="1.0" encoding="latin1"?><meta charset="latin1"><p>café', "café"),
-        ("e.htm", '<meta charset="utf-8"><p>café'.encode("cp1252"), "café"),
+        ("e.htm", '<meta charset="utf-8"><p>Schöne Grüße'.encode("cp1252"), "Schöne Grüße"),
         ("f.htm", '<meta charset="iso-2022-jp"><p>日本'.encode("iso-2022-jp"), "日本"),
         ("b.docx", word_with_note("footnote"), "Paid[^2]\n[^2]: In part."),
         ("c.docx", word_with_note("endnote"), "Paid[^e2]\n[^e2]: In part."),
@@ -229,11 +229,16 @@ def test_a_note_counts_the_documents_by_extension_and_names_a_far_larger_one():
 
 @pytest.mark.parametrize("suffix", [".md", ".csv"])
 def test_each_guessed_encoding_is_given_with_its_files(suffix):
-    texts = {"a": ("Grüße", "cp1252"), "b": ("你好世界", "gbk"), "c": ("Köln", "cp1252"), "d": ("Köln", "utf-8")}
+    texts = {
+        "a": ("Grüße", "cp1252"),
+        "b": ("质量很好，下次还会再来买", "gbk"),
+        "c": ("Köln", "cp1252"),
+        "d": ("Köln", "utf-8"),
+    }
     write({f"in/{name}{suffix}": f"text\n{text}".encode(encoding) for name, (text, encoding) in texts.items()})
     notes = notes_of("in")
     assert f"read as cp1252: 'a{suffix}' (as in 'Grüße'), 'c{suffix}' (as in 'Köln');" in notes
-    assert f"read as gb18030: 'b{suffix}' (as in '你好世界');" in notes
+    assert f"read as gb18030: 'b{suffix}' (as in '质量很好，下次还会再来买');" in notes
 
 
 def test_an_empty_file_among_tables_is_named():

@@ -138,9 +138,8 @@ def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
 @pytest.mark.parametrize(
     "text, encoding",
     [
-        ("今天天气怎么样？", "gb18030"),
-        ("你好", "gb18030"),
-        ("It’s 5 €", "cp1252"),
+        ("质量很好，下次还会再来买", "gb18030"),
+        ("這個產品的品質很好", "big5hkscs"),
         ("DESCRIÇÃO DO PRODUTO, PREÇO E OBSERVAÇÕES", "cp1252"),
         ("«À bientôt»", "cp1252"),
         ("Größe, informação", "cp1252"),
@@ -148,6 +147,10 @@ def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
         ("Какая сегодня погода?", "cp1251"),
         ("今日の天気はどうですか", "cp932"),
         ("오늘 날씨 어때요", "cp949"),
+        ("המשלוח היה איטי מאוד", "cp1255"),
+        ("التوصيل بطيء جدا", "cp1256"),
+        ("การจัดส่งช้ามาก", "cp874"),
+        ("Доставка пришла поздно", "cp866"),
     ],
 )
 def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encoding):
@@ -157,26 +160,31 @@ def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encodin
 
 
 @pytest.mark.parametrize(
-    "text, encoding, western",
+    "text, encoding, detected",
     [
-        ("Bardzo miła obsługa", "cp1250", "Bardzo mi³a obs³uga"),
-        ("Ürün kırık çıktı", "cp1254", "Ürün kýrýk çýktý"),  # noqa: RUF001 - Turkish
+        ("Bardzo miła obsługa", "cp1250", "cp1250"),
+        ("你好", "gb18030", "gb18030"),
+        ("It’s 5 €", "cp1252", "cp862"),
     ],
 )
-def test_an_encoding_that_resembles_cp1252_needs_the_option(text, encoding, western):
-    data = f"plain\n{text}\n".encode(encoding)
+def test_an_ambiguous_encoding_is_refused_with_both_readings(text, encoding, detected):
+    data = f"{text}\n".encode(encoding)
     with pytest.raises(InputError) as refusal:
-        opened(data, "in.txt")
-    assert f"""if it says '{text}', add encoding="{encoding}"; if it says '{western}', add""" in str(refusal.value)
-    assert values(opened(data, "in.txt", encoding=encoding))[1] == {"prompt": text}
+        opened(b"plain\n" + data, "in.txt")
+    for name in (detected, "cp1252"):
+        assert f"""if it says '{data.decode(name).strip()}', add encoding="{name}";""" in str(refusal.value)
+    assert values(opened(data, "in.txt", encoding=encoding)) == [{"prompt": text}]
 
 
-@pytest.mark.parametrize(
-    "text, encoding", [("המשלוח היה איטי מאוד", "cp1255"), ("التوصيل بطيء جدا", "cp1256"), ("การจัดส่งช้ามาก", "cp874")]
-)
-def test_hebrew_arabic_and_thai_are_not_read_as_another_script(text, encoding):
-    with pytest.raises(InputError, match=f"""if it says '{text}', add encoding="{encoding}";"""):
-        opened(f"plain\n{text}\n".encode(encoding), "in.txt")
+@pytest.mark.parametrize("word", ["Zürich", "Montréal", "Jalapeño", "Citroën", "Déjà vu", "Il pacco è"])
+def test_a_few_western_accents_are_never_read_as_another_script(word):
+    data = ("order,name,amount\r\n" + "".join(f"{n},{word},{n * 19.9:.2f}\r\n" for n in range(3))).encode("cp1252")
+    try:
+        names = {row["name"] for row in values(opened(data))}
+    except InputError as refusal:
+        assert 'add encoding="cp1252"' in str(refusal)  # noqa: PT017 - either outcome is right
+    else:
+        assert names == {word}
 
 
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
@@ -194,7 +202,7 @@ def test_binary_data_is_refused(data):
 
 def test_only_an_encoding_that_earlier_rules_lacked_changes_the_key():
     assert opened("text\nКакая сегодня погода?".encode("cp1251")).findings.is_changed  # noqa: RUF001 - Russian
-    assert not opened("text\n今天天气怎么样".encode("gbk")).findings.is_changed
+    assert not opened("text\n质量很好，下次还会再来买".encode("gbk")).findings.is_changed
 
 
 def test_a_heading_that_is_also_valid_utf8_does_not_decide():

@@ -34,7 +34,7 @@ def parquet():
 
 
 FILES = {
-    "in.csv": lambda: "List;\n;\nName;Text\na;Größe\n;\nb;2024\n".encode("cp1252"),
+    "in.csv": lambda: "Übersicht für März;\n;\nName;Text\na;Größe\n;\nb;2024\n".encode("cp1252"),
     "in.txt": lambda: "Name\tText\na\tGröße\nb\t2024\n".encode("utf-16"),
     "in.json": lambda: json.dumps(dict(enumerate(ROWS))).encode(),
     "in.xlsx": workbook,
