@@ -1,15 +1,16 @@
 """The rule engine: the user's rules, transitive matches over links, and actions proposed by keywords in a goal."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, NotRequired, TypedDict
 
+import msgspec
+
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.expression import RuleExpressions
-from wsaios.kernel.ports.rules import OnError, RelationReader, RuleView, StateReader, Verdict
+from wsaios.kernel.ports.rules import Narrowing, OnError, RelationReader, RuleView, StateReader, Verdict
 from wsaios.scheduler.components.rules.conditions import TRANSITIVE_WEIGHT, Conditions
-from wsaios.scheduler.components.rules.rule import Rule, compile_rule
-from wsaios.scheduler.components.rules.verdict import verdict_of
+from wsaios.scheduler.components.rules.rule import BUILT_IN, Rule, compile_rule
 
 MAX_MATCHES: Final = 10_000
 MAX_STEPS: Final = 100_000
@@ -107,7 +108,7 @@ class RuleEngine:
 
     def effects(self, names: Iterable[str]) -> dict[str, Verdict]:
         """Return what each of these rules does by itself when it fires. The built-in rules are left out."""
-        return {name: verdict_of([self._rules[name]], (), (), {}) for name in names if name in self._rules}
+        return {name: _verdict_of([self._rules[name]], (), (), {}) for name in names if name in self._rules}
 
     def advise(
         self,
@@ -130,7 +131,7 @@ class RuleEngine:
         results = self._conditions.results(goal, outcomes, state, relations)
         fired = [self._rules[name] for name in sorted(results.fired)]
         built_in = _keyword_actions(goal) if goal.get("metric") else []
-        return verdict_of(fired, built_in, frozenset(fired_before), results.errors)
+        return _verdict_of(fired, built_in, frozenset(fired_before), results.errors)
 
     def forget(self, goal: str) -> None:
         """Drop the results that are cached for the goal with this id."""
@@ -223,3 +224,40 @@ def _transitive_matches(targets: dict[str, dict[str, None]]) -> tuple[list[Match
 def _second_hops(middles: dict[str, None], targets: dict[str, dict[str, None]]) -> Iterator[str]:
     for middle in middles:
         yield from targets.get(middle, ())
+
+
+def _verdict_of(
+    fired: Iterable[Rule], built_in: Sequence[str], fired_before: Container[str], errors: Mapping[str, str]
+) -> Verdict:
+    """Combine the effects of the user's rules that `fired` with the actions that the `built_in` rules propose.
+
+    `fired_before` names the rules that fired in the goal's previous decision. They emit no event, because a rule emits
+    its event when it begins to fire, and not in every cycle. `errors` says, by rule, why a condition failed.
+
+    A rule *fires* while its condition is true. The verdict says which actions are proposed, forbidden or preferred, how
+    the ranges of parameters are narrowed, and which events to emit.
+    """
+    verdict = Verdict(proposed=list(built_in), fired=[BUILT_IN + action for action in built_in], errors=dict(errors))
+    for rule in fired:
+        verdict.fired.append(rule.name)
+        verdict.proposed.extend(rule.propose)
+        for action in rule.forbid:
+            verdict.forbidden.setdefault(action, rule.name)
+        for action, rank in rule.rank.items():
+            verdict.ranks[action] = verdict.ranks.get(action, 0.0) + rank
+        for parameter, narrowing in rule.narrow.items():
+            known = verdict.narrowed.get(parameter)
+            verdict.narrowed[parameter] = narrowing if known is None else _intersection(known, narrowing)
+        if rule.emit is not None and rule.name not in fired_before:
+            verdict.events.append(rule.emit)
+    allowed = [action for action in dict.fromkeys(verdict.proposed) if action not in verdict.forbidden]
+    return msgspec.structs.replace(verdict, proposed=allowed)
+
+
+def _intersection(one: Narrowing, other: Narrowing) -> Narrowing:
+    """Return the narrowing of a parameter that allows only the values that both allow."""
+    low = max((bound for bound in (one.low, other.low) if bound is not None), default=None)
+    high = min((bound for bound in (one.high, other.high) if bound is not None), default=None)
+    if one.choices is None or other.choices is None:
+        return Narrowing(low, high, other.choices if one.choices is None else one.choices)
+    return Narrowing(low, high, [choice for choice in one.choices if choice in other.choices])

@@ -2,12 +2,17 @@
 
 from typing import Final
 
+from msgspec.structs import replace
+
+from wsaios.definitions.batch_definitions import NO_ORDER_KEY_IN_BATCH
+from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.states import State
 from wsaios.kernel.tasks.limit import MANY
-from wsaios.kernel.tasks.task import Flag, Shard, Task, effective_order_key
+from wsaios.kernel.tasks.order_keys import WAITING_FOR_TURN, Turn
+from wsaios.kernel.tasks.task import Effective, Failure, Flag, HandlerSpec, Shard, Task, effective_order_key
+from wsaios.scheduler.components.executor.executor import Executor
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.components.executor.overtaking import WaitingCall, next_in_turn, overtaken_calls
-from wsaios.scheduler.core.dispatch.batch_budget import BatchBudget
-from wsaios.scheduler.core.dispatch.default_order_keys import apply_default_order_key
 from wsaios.scheduler.core.dispatch.filters import FilterResult
 from wsaios.scheduler.core.dispatch.outages.probes import Probes
 from wsaios.scheduler.core.dispatch.parking import Parking
@@ -18,6 +23,38 @@ from wsaios.scheduler.core.state.task_table import TaskTable
 _STARTED: Final = Flag.STARTED
 MAX_CHECKS: Final = 8
 """How often per step `_park_blocked_class` may run the full limit check on a task that seems able to start."""
+
+
+class _BatchBudget:
+    """Admits rows to a micro-batch as long as their total cost fits what the limits have granted.
+
+    The limits were checked for `rows` rows that each cost as much as the first, so that product is the budget.
+    """
+
+    def __init__(self, executor: Executor, handler: str, first: Effective, rows: int) -> None:
+        self._executor = executor
+        self._handler = handler
+        self._options_without_costs = replace(first, costs=())
+        self._budget_by_unit = {unit: cost * rows for unit, cost in first.costs}
+        self._spent_by_unit = dict(first.costs)
+
+    def admits(self, task: Task) -> bool:
+        """Charge a task to the budget and return True if it fits and its options differ from the first only in cost."""
+        options = self._executor.options(task, self._handler)
+        spent = self._spent_by_unit
+        if replace(options, costs=()) != self._options_without_costs:
+            return False
+        if any(unit not in spent for unit, _ in options.costs):
+            return False
+        if any(spent[unit] + cost > self._budget_by_unit[unit] for unit, cost in options.costs):
+            return False
+        self._spent_by_unit |= {unit: spent[unit] + cost for unit, cost in options.costs}
+        return True
+
+    @property
+    def options(self) -> Effective:
+        """The options of the call, with the costs of all its rows summed."""
+        return replace(self._options_without_costs, costs=tuple(self._spent_by_unit.items()))
 
 
 class LaneFiller:
@@ -68,7 +105,7 @@ class LaneFiller:
         shard = window.shard
         spec = executor.handlers[shard.handler]
         has_default_order_key = bool(effective_order_key(None, spec))
-        if has_default_order_key and apply_default_order_key(self._table, window, spec):
+        if has_default_order_key and _apply_default_order_key(self._table, window, spec):
             executor.touch(window)
             return True
         # `extra_calls` is how many calls may be dispatched beyond the lane's free slots.
@@ -139,7 +176,7 @@ class LaneFiller:
             return
         budget = None
         if most > 1 and options.costs:
-            budget = BatchBudget(executor, shard.handler, options, verdict.limit_rows)
+            budget = _BatchBudget(executor, shard.handler, options, verdict.limit_rows)
         tasks = window.take(most, table.now_us, lasting=prefetch, admits=None if budget is None else budget.admits)
         self._starter.dispatch(tasks, lane, shard, options if budget is None else budget.options)
         if self._limiters.any:
@@ -249,3 +286,23 @@ class LaneFiller:
         next_call = executor.suspended.best if unconditionally else executor.yields.next_to_resume
         while executor.slots.free(lane) and (suspended := next_call(lane)) is not None:
             self._starter.resume(suspended.ref)
+
+
+def _apply_default_order_key(table: TaskTable, window: ShardWindow, spec: HandlerSpec) -> bool:
+    """Move the tasks of the window's next call that have no order key to the queue of their handler's key.
+
+    Rows of a batch fail instead. Return whether there were any such tasks.
+
+    A task is accepted without its handler's default key if the handler was not registered then, is a later stage of the
+    task, or is an action of a goal.
+    """
+    without_key = [task for task in window.front(spec.batch_size) if task.body.turn is None]
+    for task in without_key:
+        if window.shard.batch:
+            reason = str(InvalidInput("order_key", NO_ORDER_KEY_IN_BATCH))
+            table.close(task, State.FAILED, reason, failure=Failure("InvalidInput", reason))
+        else:
+            task.body.turn = Turn(effective_order_key(None, spec))
+            table.order_queues.join(task.id, task.body, window.shard.tenant)
+            table.move(task, State.PENDING, WAITING_FOR_TURN)
+    return bool(without_key)

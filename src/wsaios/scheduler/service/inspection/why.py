@@ -5,29 +5,35 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
+from wsaios.kernel.batches.batch_definition import stop_of
 from wsaios.kernel.batches.reuse import AWAITS_PROVIDER
 from wsaios.kernel.clock import Clock
+from wsaios.kernel.costs.accounts import lineage_in
 from wsaios.kernel.ids import encode
 from wsaios.kernel.models.cascade import WAITS, is_held
-from wsaios.kernel.ports.ledger import Rows, TaskView
+from wsaios.kernel.ports.ledger import RecordsBetween, Rows, TaskView
 from wsaios.kernel.reports.views import Why, amount, moment
 from wsaios.kernel.states import State
 from wsaios.kernel.tasks.intake import NOT_ADMITTED
-from wsaios.kernel.tasks.task import BatchState, Flag, Outcome, Task
+from wsaios.kernel.tasks.order_keys import QUEUES, Turn, queue_name, task_in
+from wsaios.kernel.tasks.task import BatchState, Flag, Outcome, Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
 from wsaios.scheduler.core.core import Core
-from wsaios.scheduler.service.inspection import explain, explain_start, explain_steps
-from wsaios.scheduler.service.inspection.explain import Blocker
+from wsaios.scheduler.core.dispatch.starter import MAX_PREEMPTIONS, has_used_preemptions
+from wsaios.scheduler.core.durable.functions import describe
+from wsaios.scheduler.service.inspection import explain, explain_start
+from wsaios.scheduler.service.inspection.explain import Blocker, missing_handler_or_lane
 from wsaios.scheduler.service.inspection.explain_models import awaited_provider
-from wsaios.scheduler.service.inspection.explain_order import why_in_queue
-from wsaios.scheduler.service.inspection.explain_preemption import with_preemption_limit
 from wsaios.scheduler.service.inspection.explain_quotas import awaited_quota, stored_quota
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 AHEAD_COUNTED: Final = 10_000
 """The most tasks that are counted ahead of one."""
 _NO_LEADER: Final = "no scheduler is running on this ledger"
+
+_PREEMPTION_RULE: Final = f"has been preempted {MAX_PREEMPTIONS} times, and may not be preempted again"
 
 
 class WhyExplainer:
@@ -57,14 +63,14 @@ class WhyExplainer:
         else:
             why = await self._why_suspended(core, view, task, suspension)
         if core is not None:
-            why = with_preemption_limit(core, why, task, view.shard, lane_of_task(core, view))
+            why = _with_preemption_limit(core, why, task, view.shard, lane_of_task(core, view))
         deadline_us = task.body.deadline_us
         if deadline_us is not None:
             in_time = None
             if core is not None:
                 in_time = explain_start.meets_deadline(core, view, task, why.starts_in_s, self._clock.now_us())
             why = msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
-        if core is not None and (stop := explain_steps.stop_near(core, task)):
+        if core is not None and (stop := _stop_near(core, task)):
             why = msgspec.structs.replace(why, detail=f"{why.detail}; {stop}", cause="cap")
         if core is not None and (failure := awaited_provider(core, view, task)):
             why = msgspec.structs.replace(why, detail=f"{why.detail}; {failure}")
@@ -106,9 +112,9 @@ class WhyExplainer:
 
     async def _why_waiting(self, view: TaskView, task: Task) -> Why:
         if (turn := task.body.turn) is not None and turn.waits and task.state == State.PENDING:
-            return await why_in_queue(self._reads, view, turn, AHEAD_COUNTED)
+            return await _why_in_queue(self._reads, view, turn, AHEAD_COUNTED)
         kind, detail, cause, limit = (
-            self._in_intake(task) or explain_steps.waits_of(self._core(), task) or await self._blocker_of(view, task)
+            self._in_intake(task) or _waits_of(self._core(), task) or await self._blocker_of(view, task)
         )
         core = self._core()
         lane = lane_of_task(self._core(), view)
@@ -258,3 +264,106 @@ def _why_ended(outcome: Outcome) -> Why:
         return why
     in_time = outcome.state == State.SUCCEEDED and outcome.ended_us <= deadline_us
     return msgspec.structs.replace(why, deadline=moment(deadline_us), in_time=in_time)
+
+
+async def _why_in_queue(reads: AsyncReads, view: TaskView, turn: Turn, most_counted: int) -> Why:
+    """Name the task that has the turn, and count the tasks ahead."""
+    queue = queue_name(view.shard.tenant, turn.key)
+    query = RecordsBetween(QUEUES, queue, turn.entry_key(queue), most_counted, descending=False, now_us=0)
+    entries = (await reads.asked(query)).records
+    detail = f"waits for its turn under the order key {turn.key!r}"
+    task_ahead = None
+    if entries:
+        first_id = task_in(entries[0].value)
+        task_ahead = encode(first_id)
+        first = await reads.task_view(first_id)
+        # A negative entry marks a task whose call is still running after its end.
+        if first is None or first.live is None or int(entries[0].value) < 0:
+            detail += f"; {task_ahead} has the turn, and has ended but not yet stopped"
+        else:
+            detail += f"; {task_ahead} has the turn, and is {State(first.live.state).word}"
+    if 1 < len(entries) < most_counted:
+        detail += f"; the task just before it is {encode(task_in(entries[-1].value))}"
+    return Why(
+        id=encode(view.row.id),
+        state=State.PENDING.word,
+        waits_for="order",
+        detail=detail,
+        since=moment(view.row.body.changed_us),
+        ahead=len(entries),
+        cause="order_key",
+        limit=turn.key,
+        task_ahead=task_ahead,
+    )
+
+
+def _with_preemption_limit(core: Core, why: Why, task: Task, shard: Shard, lane: str) -> Why:
+    """Add the rule to the explanation of such a job, and of a task that waits for one."""
+    if task.state == State.RUNNING and has_used_preemptions(task):
+        return replace(why, detail=f"{why.detail}; it {_PREEMPTION_RULE}")
+    call = core.executor.slots.reservation((task.id, task.fence))
+    # A prefetched call counts as running while it waits for a worker.
+    needs_slot = why.waits_for in {"slot", "order"} or (call is not None and call.prefetched)
+    if (needs_slot or why.limit) and (job := _job_in_the_way(core, shard, lane if needs_slot else "", why.limit)):
+        # The estimate counts on calls of ordinary length.
+        return replace(why, detail=f"{why.detail}; {encode(job)} {_PREEMPTION_RULE}", starts_in_s=None)
+    return why
+
+
+def _job_in_the_way(core: Core, shard: Shard, lane: str, limit: str) -> int | None:
+    """Return such a job of a lower class that holds a slot of this lane, or a part of this limit."""
+    slots = core.executor.slots
+    for task_id, fence in slots:
+        call = slots.reservation((task_id, fence))
+        job = core.table.tasks.get(task_id)
+        if call is None or job is None or job.fence != fence or call.shard.priority_class >= shard.priority_class:
+            continue
+        holds_limit = any(limiter.name == limit for limiter in slots.limiters.of(call.shard, call.lane))
+        if (call.lane == lane or holds_limit) and has_used_preemptions(job):
+            return task_id
+    return None
+
+
+def _waits_of(core: Core | None, task: Task) -> Blocker | None:
+    """Return what a durable function waits for, suspended or not; None for other tasks."""
+    durable = task.body.durable
+    if durable is not None and task.state == State.PENDING and durable.waits:
+        waits = durable.waits
+        detail = durable.waiting
+    elif core is not None and task.state == State.RUNNING and (watchers := core.functions.watchers.of(task.id)):
+        waits = [watcher.requests[0].wait for watcher in watchers.values()]
+        detail = describe(list(watchers.values()))
+    else:
+        return None
+    kinds = {wait.kind for wait in waits}
+    if "wait_for" in kinds:
+        kind = "event"
+    elif kinds == {"sleep"}:
+        kind = "time"
+    else:
+        kind = "child"
+    for wait in waits:
+        if core is not None and wait.kind in {"call", "call_many"}:
+            spec = core.executor.handlers.get(wait.subject)
+            missing = missing_handler_or_lane(core, wait.subject, "" if spec is None else spec.lane)
+            if missing is not None:
+                return Blocker(kind, f"{detail}; {missing.detail}", missing.cause)
+    return Blocker(kind, detail)
+
+
+def _stop_near(core: Core, task: Task) -> str:
+    """Return why a task's run, or a run or batch that the task has started, has paused by itself; else ""."""
+    accounts = core.runs.accounts
+    name = encode(task.id)
+    for run in accounts.stopped:
+        terms = accounts.by_run[run]
+        if task.body.step is not None and task.body.step[0] == run:
+            return terms.stop
+        if name in terms.lineage.above:
+            return f"it has started {encode(run, 'run')}, which is paused: {terms.stop}"
+    if task.body.flags & Flag.STARTED_WORK:
+        for batch in core.table.batches.values():
+            is_paused = f"batch:{batch.id}" in core.table.paused and "started_by" in batch.meta
+            if is_paused and name in lineage_in(batch.meta).above and (stop := stop_of(batch.meta)) is not None:
+                return f"it has started {encode(batch.id, 'batch')}, which is paused: {stop}"
+    return ""
