@@ -8,16 +8,15 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
-from wsaios.config.sections.models import ANTHROPIC
+from wsaios.config.sections.models import ANTHROPIC, OPENAI
 from wsaios.inference.endpoints.connections import header_digest, url_digest, version_digest
 from wsaios.inference.endpoints.providers import PROVIDERS
-from wsaios.inference.formats.requests import CHAT
+from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, RESPONSES
 from wsaios.inference.messages_api.to_chat import chat_request, check_answerable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.tasks.task import ModelSpec
 from wsaios.sdk.agents.credentials import refuse_credentials
 from wsaios.sdk.agents.http_library import httpx
-from wsaios.sdk.agents.routes import ROUTES, Route
 
 KEY_HEADERS: Final = ("authorization", "x-api-key", "api-key")
 _OWN_HEADERS: Final = frozenset(
@@ -34,6 +33,36 @@ _REFUSED: Final = {
     "background": "is not supported; leave it out, since the request already runs as a task of its own",
     "thread": "is not supported; send the whole conversation, as tool_runner() does if you pass it thread=False",
 }
+
+
+class Route(NamedTuple):
+    """One of the APIs that the clients support.
+
+    Attributes:
+        name: What messages call it.
+        url: Its path. It is part of a request's digest, so it must not change.
+        path_end: What the package appends to a client's base URL.
+        provider: The provider whose package sends it, and whose default URL a client may have.
+        id_prefix: If this is set, an answer without an id gets one that starts with it.
+        stream_end: What follows the last event of a stream.
+        is_translated: It has Anthropic's format, and the model's task gets it as a chat request.
+    """
+
+    name: str
+    url: str
+    path_end: str
+    provider: str
+    id_prefix: str = ""
+    stream_end: bytes = b""
+    is_translated: bool = False
+
+
+_ROUTES: Final = (
+    Route("Chat Completions", CHAT, "/chat/completions", OPENAI, id_prefix="chatcmpl-", stream_end=b"data: [DONE]\n\n"),
+    Route("Responses", RESPONSES, "/responses", OPENAI, id_prefix="resp_"),
+    Route("embeddings", EMBEDDINGS, "/embeddings", OPENAI),
+    Route("Messages", "/v1/messages", "/v1/messages", ANTHROPIC, is_translated=True),
+)
 
 
 class ModelRequest(NamedTuple):
@@ -53,9 +82,9 @@ class ModelRequest(NamedTuple):
 def read_request(sent: httpx.Request) -> ModelRequest:
     """Decode a request. Raises `InvalidInput` if it is not for a model, or holds a credential."""
     path = sent.url.path
-    route = next((route for route in ROUTES if path.endswith(route.path_end)), None)
+    route = next((route for route in _ROUTES if path.endswith(route.path_end)), None)
     if route is None or sent.method != "POST":
-        *names, last_name = (supported.name for supported in ROUTES)
+        *names, last_name = (supported.name for supported in _ROUTES)
         reason = (
             f"{sent.method} {path:.200} is not supported, only {', '.join(names)} and {last_name}; "
             "send it with an ordinary client, inside a step"

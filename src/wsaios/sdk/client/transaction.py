@@ -1,6 +1,9 @@
 """Submit a task inside the caller's own PostgreSQL transaction, so that it exists only if that commits."""
 
+import inspect
+import secrets
 import sys
+import warnings
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import cache
@@ -20,7 +23,6 @@ from wsaios.kernel.tasks.task import NewTask
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.client.commit_hook import on_commit
 from wsaios.sdk.client.orm_connections import driver_connection, is_async_wrapper
 from wsaios.sdk.client.own_order_key import refuse_own_order_key
 from wsaios.sdk.client.redirection import redirected_intake
@@ -152,10 +154,33 @@ async def _submit(
     _check_transaction(driver)
     if (reserve := redirected_intake()) is not None:
         task_id, store = reserve(left)
-        await on_commit(driver, store)
+        await _on_commit(driver, store)
         return encode(task_id)
     oldest = oldest_usable("postgres", _version())
     return await _write_to_intake(driver, schema, oldest, task, given)
+
+
+async def _on_commit(connection: Any, callback: Callable[[], None]) -> None:
+    """Call `callback` when the open transaction commits. It stays with the connection, so use this only in tests.
+
+    Neither asyncpg nor psycopg has a hook for a commit. So the connection sends itself a notification, which the server
+    delivers before it confirms the commit, and drops at a rollback, also to a savepoint.
+    """
+    channel = f"wsaios_test_{secrets.token_hex(8)}"
+    if hasattr(connection, "add_listener"):
+        # Nothing reports a rollback, so the listener cannot be removed before asyncpg's pool does that, and warns.
+        warnings.filterwarnings("ignore", r".* released to the pool but has \d+ active notification listener")
+        await connection.add_listener(channel, lambda *_: callback())
+    else:
+        connection.add_notify_handler(lambda notification: callback() if notification.channel == channel else None)
+        await _execute(connection, f"LISTEN {channel}")
+    await _execute(connection, f"NOTIFY {channel}")
+
+
+async def _execute(connection: Any, statement: str) -> None:
+    result = connection.execute(statement)
+    if inspect.isawaitable(result):
+        await result
 
 
 async def _write_to_intake(connection: Any, schema: str, oldest: int, task: NewTask, given: Sequence[object]) -> str:
