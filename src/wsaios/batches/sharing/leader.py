@@ -15,8 +15,8 @@ from wsaios.batches.hosts.blockers import describe_limits, refuse_paused
 from wsaios.batches.hosts.driver import TICK_S, BatchListener, Host, Rows
 from wsaios.batches.plan.calling.on_workers import is_stand_in, refuse_other_model
 from wsaios.batches.plan.declared_models import declared_config
-from wsaios.batches.plan.planner import BatchPlan
-from wsaios.batches.plan.worker_signature import planned_for
+from wsaios.batches.plan.options.supplied import Supplied
+from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.sharing.joined_models import JoinedModels
 from wsaios.batches.sharing.joined_runs import JoinedRuns, RunDispatcher
 from wsaios.batches.sharing.missing_models import MissingModels
@@ -35,7 +35,7 @@ from wsaios.kernel.reports.batch_progress import BatchProgress, HandlerInfo
 from wsaios.kernel.storage.config_version import ModelUpdate
 from wsaios.kernel.tasks.task import MODEL, Batch, HandlerSpec
 from wsaios.ledger.location import locate
-from wsaios.registry.handler_info import describe
+from wsaios.registry.handler_info import describe, function_stand_in
 from wsaios.registry.plugins.loading import Plugins
 from wsaios.registry.provider_batches import connect_provider_batches
 from wsaios.registry.working_dir import lanes_from
@@ -145,7 +145,7 @@ class LeaderHost(Host):
             if wait_s is not None and time.monotonic() - began_s > wait_s:
                 raise UnknownHandler(name, f"{NO_WORKER} after {wait_s:g} s")
             await asyncio.sleep(TICK_S)
-        return await asyncio.to_thread(planned_for, plan, remote.offers[name].info)
+        return await asyncio.to_thread(_planned_for, plan, remote.offers[name].info)
 
     async def submit(self, handler: str, rows: Rows, options: dict[str, Any], key: str, meta: dict[str, Any]) -> Batch:
         """Accept the batch."""
@@ -250,3 +250,25 @@ class LeaderHost(Host):
     async def final_progress(self, batch: Batch) -> BatchProgress:
         """Return the progress of a finished batch, waiting out a short outage of the ledger."""
         return await read_with_retry(self.wiring.loop, super().final_progress, batch)
+
+
+def _planned_for(plan: BatchPlan, info: HandlerInfo) -> BatchPlan:
+    """Plan the batch again for the handler that a worker has described. Use only the new plan's rows.
+
+    This checks and converts the rows for a handler that only workers can import.
+
+    Raises:
+        InvalidInput, InputError: an option or a row does not fit the handler.
+    """
+    request = plan.request
+    batched = info.fields is not None
+    if request.batch_size is not None and not batched:
+        reason = f"the workers' {request.callee} is not batched; give them " + option("batch_size") + " too"
+        raise InvalidInput(option("batch_size"), reason, code="no_effect")
+    functions = {
+        handler.name: handler.function for handler in plan.registry.handlers if not handler.name.startswith(MODEL)
+    }
+    functions[request.callee] = function_stand_in(info, batched=batched)
+    request = replace(request, batch_size=1 if batched else None, keep_columns=False, into=None)
+    supplied = Supplied(rows=plan.file, functions=functions, config=plan.models.config)
+    return prepare(request, plan.folder, lambda _: None, lambda _: None, supplied=supplied)

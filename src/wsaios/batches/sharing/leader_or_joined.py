@@ -1,18 +1,21 @@
 """The host of a batch when no long-lived scheduler owns the ledger: its own scheduler, or that of another command."""
 
 import asyncio
+import hashlib
+import os
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from wsaios.batches.hosts.driver import BatchListener, CommandHost, Host, Rows
+from wsaios.batches.hosts.driver import TICK_S, BatchListener, CommandHost, Host, Rows
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.plan.options.supplied import Supplied
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.sharing.leader import LeaderHost
 from wsaios.batches.sharing.ledger_sharing import LedgerSharing, is_other_workflow_command
 from wsaios.batches.sharing.presence import NEXT_LEADER, RETURNING, STEP_WORKER
-from wsaios.batches.sharing.run_claims import Claims
 from wsaios.batches.sharing.run_needs import Needs, needs_of
 from wsaios.bootstrap.settings import GRACE_S
 from wsaios.kernel.errors import LedgerOwned, WsaiosError
@@ -20,7 +23,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.reports.batch_progress import BatchProgress
 from wsaios.kernel.tasks.task import MODEL, Batch
-from wsaios.ledger.leadership import Holder
+from wsaios.ledger.leadership import Holder, LeaderLock, current_holder
 from wsaios.ledger.location import locate
 from wsaios.scheduler.requests import BatchLookUp, InterruptWork, Request, Responder
 from wsaios.transport.offline import OfflineAccess
@@ -35,6 +38,52 @@ _BESIDE_WORKFLOW: Final = (
 )
 
 
+class _Claims:
+    """The locks of one run, which is called `who`, on the ledger in the file `ledger`. `name` is for messages.
+
+    They keep two runs in one folder from writing the same file or submitting the same batch. They are files beside a
+    SQLite ledger, so they outlast a change of the ledger's leader, and end when a run is killed.
+    """
+
+    def __init__(self, name: str, ledger: Path, who: str) -> None:
+        self._name = name
+        self._ledger = ledger
+        self._holder = current_holder("owner", who, time.time_ns() // 1000)
+        self._held: list[LeaderLock] = []
+
+    async def acquire(self, plan: BatchPlan, wait: Callable[[LedgerOwned, str], None]) -> None:
+        """Take the locks. While another run has the same batch, keep calling `wait`, which may raise to give up.
+
+        Raises:
+            LedgerOwned: another run writes the same file.
+        """
+        try:
+            if plan.files is not None:
+                self._take(os.fsencode(plan.files.results))
+        except LedgerOwned as error:
+            advice = f"it writes {plan.request.out} too, so wait until it has finished, or name another "
+            raise LedgerOwned(self._name, error.owner, advice + option("out")) from None
+        while True:
+            try:
+                self._take(plan.key.encode())
+            except LedgerOwned as error:
+                wait(error, "it runs the same batch")
+                await asyncio.sleep(TICK_S)
+            else:
+                return
+
+    def release(self) -> None:
+        """Release the locks, and delete their files."""
+        while self._held:
+            self._held.pop().remove()
+
+    def _take(self, subject: bytes) -> None:
+        name = f"{self._ledger.name}.{hashlib.sha256(subject).hexdigest()[:16]}.lock"
+        lock = LeaderLock(self._name, self._ledger.with_name(name))
+        lock.acquire(self._holder, 0.0)
+        self._held.append(lock)
+
+
 class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
     """Runs a plan on a ledger that it shares with other commands."""
 
@@ -45,7 +94,7 @@ class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
         self._supplied = supplied or Supplied(writes_file=True)
         self._grace_s = grace_s
         self._location = locate(url)
-        self._claims: Claims | None = None
+        self._claims: _Claims | None = None
         self._released: Batch | None = None
 
     @property
@@ -133,7 +182,7 @@ class LeaderOrJoinedHost(LedgerSharing[LeaderHost], CommandHost):
 
     async def _connect(self) -> LeaderHost | JoinedHost:
         if self._claims is None and (path := self._location.path) is not None:
-            self._claims = Claims(self._location.name, path, self._who)
+            self._claims = _Claims(self._location.name, path, self._who)
             await self._claims.acquire(self._plan, self._wait_for)
         return await super()._connect()
 
