@@ -20,7 +20,6 @@ from wsaios.kernel.message import spell
 from wsaios.kernel.policy import Mlfq, Ordering
 from wsaios.simulation.figures import Result, result
 from wsaios.simulation.page import page
-from wsaios.simulation.quanta import with_longer_quanta
 from wsaios.simulation.replay import Replay, ReplayResult, ReplaySettings
 from wsaios.simulation.trace import Trace, TraceOptions, adjusted
 
@@ -28,6 +27,9 @@ _HEADER: Final = (
     *("policy", "class", "count", "wait-mean", "p50", "p95", "p99", "longest"),
     *("completion-mean", "p50", "p95", "p99", "slowdown", "deadlines", "slo"),
 )
+
+_MAX_TURNS: Final = 100_000
+"""The number of quanta up to which a trace is replayed with the defaults. Each costs one step of the core."""
 
 
 def simulate(request: SimulateOptions) -> None:
@@ -61,7 +63,7 @@ def _feasible(name: str, ordering: Ordering, trace: Trace) -> Ordering:
     """Lengthen MLFQ quanta that the user did not choose if they are too short for the trace, and say so."""
     if name == RECORDED or "quanta_ms" in name:
         return ordering
-    scaled = with_longer_quanta(ordering, trace)
+    scaled = _with_longer_quanta(ordering, trace)
     if scaled != ordering and isinstance(policy := scaled.policy, Mlfq):
         quanta = ",".join(f"{quantum_ms:.0f}" for quantum_ms in policy.quanta_ms)
         print_stderr(
@@ -100,6 +102,28 @@ def trace_of(request: ReplayOptions) -> Trace:
     """Read the trace from its file or ledger, and apply the options that change it."""
     reading = trace_options(request)
     return adjusted(_trace(request, reading), reading)
+
+
+def _with_longer_quanta(ordering: Ordering, trace: Trace) -> Ordering:
+    """Multiply an MLFQ's quanta, and its default boost interval, by a power of ten if the trace needs too many.
+
+    With the default quanta, the replay of such a trace would take minutes.
+    """
+    policy = ordering.policy
+    if not isinstance(policy, Mlfq):
+        return ordering
+    turns = sum(job.service_us for job in trace.jobs) // policy.quantum_us(len(policy.quanta_ms))
+    # Any policy takes a few steps for each request.
+    most = max(_MAX_TURNS, 2 * len(trace.jobs))
+    if turns <= most:
+        return ordering
+    factor = 10
+    while turns > factor * most:
+        factor *= 10
+    boost_s = policy.boost_s * factor if policy.boost_s == Mlfq().boost_s else policy.boost_s
+    return msgspec.structs.replace(
+        ordering, policy=Mlfq(tuple(quantum_ms * factor for quantum_ms in policy.quanta_ms), boost_s)
+    )
 
 
 def _trace(request: ReplayOptions, reading: TraceOptions) -> Trace:
