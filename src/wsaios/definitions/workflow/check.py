@@ -1,7 +1,7 @@
 """Turn the text of a workflow definition into a plan, or report all of its flaws."""
 
 from bisect import bisect_right
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final, Literal
 
 import msgspec
@@ -15,7 +15,6 @@ from wsaios.definitions.workflow.pause import gc_paused
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.definitions.workflow.rules import check_rules
 from wsaios.definitions.workflow.shape import TooDeep, check_shape
-from wsaios.definitions.workflow.usable import usable
 from wsaios.kernel.codec.encodings import encoding_fault, encoding_of
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.kernel.expression import Expressions
@@ -24,6 +23,10 @@ from wsaios.kernel.flaw import Flaw, FlawKind
 Format = Literal["json", "yaml"]
 MAX_BYTES: Final = 128 << 20
 _FORMATS: Final[dict[str, Format]] = {"json": "json", "yaml": "yaml", "yml": "yaml"}
+
+# Substitutes for invalid fields, so that expressions that rely on them are not reported too.
+_SUBSTITUTES: Final[dict[str, Any]] = {"foreach": "[]", "wait_for": {"event": "unknown"}}
+_STEP_PATH_LENGTH: Final = 2
 
 
 def format_of(filename: str) -> Format:
@@ -98,7 +101,7 @@ def check_value(
         findings.append(Finding((), "limit", "a field is invalid, and nested too deeply to say more"))
         return None
     if not has_shape:
-        value = usable(value, findings)
+        value = _usable(value, findings)
     try:
         # Not strict, because JSON Schema accepts 2.0 as an integer.
         definition = msgspec.convert(value, Definition, strict=False)
@@ -163,3 +166,27 @@ def _offset(text: str, finding: Finding, spans: Mapping[Path, tuple[TextSpan, Te
         if begin >= 0:
             return begin + min(finding.offset, len(finding.part))
     return value.start
+
+
+def _usable(value: Any, findings: Iterable[Finding]) -> Any:
+    """Return a copy of `value` without the fields named in `findings`, or None if nothing can be kept.
+
+    That lets the rest of a definition that fails the schema still be checked.
+    """
+    if not isinstance(value, dict) or not isinstance(value.get("steps"), list):
+        return None
+    left = {**value, "steps": [dict(step) if isinstance(step, dict) else {} for step in value["steps"]]}
+    for finding in findings:
+        if finding.path and finding.path[0] == "steps" and len(finding.path) > _STEP_PATH_LENGTH:
+            _, number, field, *_ = finding.path
+            left["steps"][number].pop(field, None)
+            if field in _SUBSTITUTES:
+                left["steps"][number][field] = _SUBSTITUTES[str(field)]
+        elif len(finding.path) > 1 and finding.path[0] == "input" and isinstance(left.get("input"), dict):
+            left["input"] = {**left["input"], finding.path[1]: {}}
+        elif finding.path and finding.path[0] != "steps":
+            left.pop(finding.path[0], None)
+    left.setdefault("name", "unknown")
+    for number, step in enumerate(left["steps"]):
+        step.setdefault("id", f"step number {number + 1}")
+    return left

@@ -1,12 +1,11 @@
 """Checks on `command` steps. Only the author of a local definition may choose the program that a step runs."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from wsaios.definitions.workflow.definition import Step
 from wsaios.definitions.workflow.finding import Finding, Findings, Path
-from wsaios.definitions.workflow.shell_scripts import script_positions
 from wsaios.kernel.flaw import FlawKind
 from wsaios.kernel.tasks.task import COMMAND_HANDLER, WORKFLOW_HANDLER
 
@@ -18,6 +17,10 @@ _EXPRESSION_IN_SCRIPT: Final = (
     '[sh, -c, \'echo "$1"\', sh, "${item}"]; for a variable of the shell, write $${NAME}'
 )
 _FIELDS: Final = {COMMAND_HANDLER: "command", WORKFLOW_HANDLER: "workflow"}
+
+_SHELL: Final = re.compile(r"(.*[/\\])?(ba|da|k|z)?sh(\.exe)?", re.IGNORECASE | re.DOTALL)
+_LONG_OPTIONS_WITH_VALUE: Final = frozenset({"--rcfile", "--init-file", "--emulate"})
+_END_OF_OPTIONS: Final = frozenset({"-", "--"})
 
 
 def check_command(number: int, step: Step, findings: Findings, *, imports: bool) -> None:
@@ -45,7 +48,7 @@ def _check_program(step: Step, report: Callable[..., None], *, imports: bool) ->
         report(f"with imports: false there are no commands: {LOCAL_ONLY}", "command")
     if not program or "${" in program:
         report("the program must be a literal name or path; only its arguments can contain ${ }", "command", 0)
-    for position in script_positions(step.command):
+    for position in _script_positions(step.command):
         if "${" in step.command[position].replace("$${", ""):
             report(_EXPRESSION_IN_SCRIPT, "command", position, kind="shell-script")
     if any(name.upper() == "PATH" and "${" in value for name, value in step.env.items()):
@@ -54,3 +57,28 @@ def _check_program(step: Step, report: Callable[..., None], *, imports: bool) ->
         report("cwd contains ${ }, so it would select the program; give the program's absolute path", "command", 0)
     if step.args:
         report("a command takes no args; put its arguments in the list", "args")
+
+
+def _script_positions(command: Sequence[str]) -> Iterator[int]:
+    """Yield the index of each script of ``sh -c``. A program such as ``env`` may start the shell."""
+    for index, word in enumerate(command):
+        if _SHELL.fullmatch(word) and (script := _script_after(command, index)) is not None:
+            yield script
+
+
+def _script_after(command: Sequence[str], shell: int) -> int | None:
+    """Return the index of a shell's first operand, if the options before it include ``-c``."""
+    has_script = False
+    index = shell + 1
+    while index < len(command) and command[index].startswith(("-", "+")):
+        word = command[index]
+        index += 1
+        if word in _END_OF_OPTIONS:
+            break
+        if word.startswith("--"):
+            index += 1 if word in _LONG_OPTIONS_WITH_VALUE else 0
+        else:
+            has_script |= "c" in word
+            # Each -o and -O takes the name of an option, as in -eo pipefail.
+            index += word.lower().count("o")
+    return index if has_script and index < len(command) else None
