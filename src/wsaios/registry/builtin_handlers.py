@@ -1,12 +1,15 @@
 """The handlers that need no code from the user: HTTP calls, callbacks and existing Celery tasks."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
 
-from wsaios.bootstrap.celery_apps import celery_handlers
 from wsaios.bootstrap.http_handler import HttpHandler
 from wsaios.bootstrap.lanes import CALLBACK_LANE
 from wsaios.bootstrap.settings import Settings, callback_keys, private_hosts
+from wsaios.config.sections.celery_apps import CeleryApp
 from wsaios.engines.callback import CALLBACK_OPTIONS, Callback
+from wsaios.engines.local.tracker import Warn
+from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.tasks.task import API_HANDLER, CALLBACK_HANDLER
 from wsaios.registry.registry import Registry
@@ -26,10 +29,27 @@ class BuiltinHandlers:
         registry.add_handler(API_HANDLER, self._api)
         if keys:
             registry.add_handler(CALLBACK_HANDLER, self._callback, CALLBACK_OPTIONS, lane=CALLBACK_LANE)
-        for name, function, options in celery_handlers(registry.models.config.celery, log.warning, leaving):
+        for name, function, options in _celery_handlers(registry.models.config.celery, log.warning, leaving):
             registry.add_handler(name, function, options)
 
     async def close(self) -> None:
         """Close the HTTP connections."""
         await self._api.close()
         await self._callback.close()
+
+
+def _celery_handlers(
+    apps: Mapping[str, CeleryApp], warn: Warn, leaving: Callable[[], bool]
+) -> Iterator[tuple[str, Callable[..., Any], dict[str, Any]]]:
+    """Yield the name, handler and options of each declared task. Raises `MissingExtra`.
+
+    Celery is imported only if an application is declared.
+    """
+    for name, app in apps.items():
+        try:
+            from wsaios.engines.celery.existing import ExistingTasks  # noqa: PLC0415
+        except ModuleNotFoundError as error:
+            raise MissingExtra(f"{error.name}, which [celery.{name}] needs,", "celery") from error
+        tasks = ExistingTasks(name, app, warn, leaving)
+        for task in dict.fromkeys(app.tasks):
+            yield task, tasks.handler(task), app.options

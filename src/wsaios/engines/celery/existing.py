@@ -6,24 +6,26 @@ import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
 from amqp import AMQPError, NotFound
 from amqp.exceptions import MessageNacked
 from celery import states
+from celery.app.amqp import AMQP
 from kombu.exceptions import DecodeError, OperationalError
 from redis import RedisError
 
 from wsaios.config.addresses.brokers import REDIS, address_of
 from wsaios.config.convert import key_path
 from wsaios.config.sections.celery_apps import CeleryApp
-from wsaios.engines.celery import expiry
 from wsaios.engines.celery.app import new_app
 from wsaios.engines.celery.broker import is_amqp
 from wsaios.engines.celery.connection import BrokerConnection
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.verdicts import GiveUp, RetryAfter
+from wsaios.engines.local.slot_release import CALL
 from wsaios.engines.local.tracker import Warn
 
 _FIRST_POLL_S: Final = 0.01
@@ -40,6 +42,17 @@ class Revoked(GiveUp):
 
 class TimedOut(Exception):
     """A worker discarded the message because it had expired. The name is the kind of any other timeout."""
+
+
+class _RetriesWithoutExpiry(AMQP):  # type: ignore[misc]
+    """Builds messages whose expiry a task's own retries do not inherit. On Celery 5.2, ``retry()`` would fail."""
+
+    def as_task_v2(self, *arguments: Any, **options: Any) -> Any:
+        """Build a message. A worker checks its headers, and then overrides them with the fields in its body."""
+        message = super().as_task_v2(*arguments, **options)
+        _, _, request_fields = message.body
+        request_fields["expires"] = None
+        return message
 
 
 class ExistingTasks:
@@ -78,14 +91,14 @@ class ExistingTasks:
 
     async def _call(self, task: str, arguments: dict[str, Any], context: Context) -> Any:
         celery_id = context.saved
-        deadline = expiry.attempt_deadline()
+        deadline = _attempt_deadline()
         try:
             meta = await self._outcome(celery_id, context) if celery_id else None
             # An earlier attempt that was paused has revoked its task, and could not clear the checkpoint.
             if meta is None or meta["status"] == states.REVOKED:
                 celery_id = str(uuid.uuid4())
-                meta = await self._run(task, arguments, celery_id, expiry.expiry_header(deadline), context)
-            if expiry.has_expired_early(meta, deadline):
+                meta = await self._run(task, arguments, celery_id, _expiry_header(deadline), context)
+            if _has_expired_early(meta, deadline):
                 self._warn_of_clock()
                 celery_id = str(uuid.uuid4())
                 meta = await self._run(task, arguments, celery_id, {}, context)
@@ -97,7 +110,7 @@ class ExistingTasks:
         if meta["status"] == states.SUCCESS:
             return meta["result"]
         context.save(None)
-        if expiry.has_expired(meta):
+        if _has_expired(meta):
             raise TimedOut(f"the Celery task {celery_id} expired before a worker started it")
         if meta["status"] == states.REVOKED:
             raise Revoked(f"the Celery task {celery_id} was revoked")
@@ -177,6 +190,38 @@ class ExistingTasks:
 
 def _app(broker: str, backend: str | None) -> Any:
     app = new_app(broker, backend)
-    app.amqp_cls = expiry.RetriesWithoutExpiry
+    app.amqp_cls = _RetriesWithoutExpiry
     app.conf.update(task_publish_retry=False, task_serializer="json", result_serializer="json", accept_content=["json"])
     return app
+
+
+def _attempt_deadline() -> datetime | None:
+    """Return when the attempt that is beginning will time out, if ever."""
+    call = CALL.get()
+    timeout_s = None if call is None else call[1].work.timeout_s
+    return None if timeout_s is None else datetime.now(UTC) + timedelta(seconds=timeout_s)
+
+
+def _expiry_header(deadline: datetime | None) -> dict[str, str]:
+    """Return the header that makes workers discard a message after the deadline.
+
+    Celery's option ``expires`` would also make RabbitMQ drop the message without storing a result, so that the next
+    scheduler would wait for it in vain.
+
+    Messages need an expiry because a revoke reaches only the workers that are running.
+    """
+    return {} if deadline is None else {"expires": deadline.isoformat()}
+
+
+def _has_expired(meta: dict[str, Any]) -> bool:
+    """Return whether a stored outcome says that a worker discarded the message as expired."""
+    return meta["status"] == states.REVOKED and str(meta["result"]) == "expired"
+
+
+def _has_expired_early(meta: dict[str, Any], deadline: datetime | None) -> bool:
+    """Return whether a message has expired only because its worker's clock is ahead."""
+    if deadline is None or not _has_expired(meta) or not meta.get("date_done"):
+        return False
+    worker_time = datetime.fromisoformat(str(meta["date_done"]))
+    # Older versions of Celery store UTC without a zone.
+    return datetime.now(UTC) < deadline <= worker_time.replace(tzinfo=worker_time.tzinfo or UTC)

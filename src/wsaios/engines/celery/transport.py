@@ -6,6 +6,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from queue import SimpleQueue
 from typing import Any, Final
 
 from wsaios.config.addresses.brokers import address_of
@@ -18,7 +19,6 @@ from wsaios.engines.celery.consumer import CeleryWorker
 from wsaios.engines.celery.pieces import joining, split
 from wsaios.engines.celery.rabbitmq import RabbitMq
 from wsaios.engines.celery.redis_stream import RedisStream
-from wsaios.engines.celery.sender import Sender
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.transport import Deliver
 
@@ -26,6 +26,8 @@ _SHORTEST_SILENCE_S: Final = 0.4
 """A shorter silence of the broker is normal: Redis checks the timeouts of blocking reads only every 100 ms."""
 _RECONNECT_S: Final = 2 * TIMEOUT_S
 """How long after an outage workers may still be waiting for their old connections to time out."""
+
+_CLOSE_S: Final = 2.0
 
 
 class _End:
@@ -56,6 +58,42 @@ class _End:
         return RedisStream(self._url, self._lane, self._kept_s)
 
 
+class _Sender:
+    """A thread that makes the calls that it is given. A call that fails is dropped, with all that wait behind it.
+
+    It runs the blocking calls to a broker in order, off the event loop.
+    """
+
+    def __init__(self, failed: Callable[[Exception], None]) -> None:
+        self._failed = failed
+        self._last: Callable[[], None] = lambda: None
+        self._calls: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
+        self.put = self._calls.put
+        self._thread = threading.Thread(target=self._run, name="wsaios-sender", daemon=True)
+        self._thread.start()
+
+    async def close(self, last: Callable[[], None]) -> None:
+        """Wait briefly for the queued calls. The thread then calls `last`, even if one of them has failed."""
+        self._last = last
+        self.put(None)
+        await asyncio.to_thread(self._thread.join, _CLOSE_S)
+
+    def _run(self) -> None:
+        self._call_all()
+        self._last()
+
+    def _call_all(self) -> None:
+        while (call := self._calls.get()) is not None:
+            try:
+                call()
+            except Exception as error:  # noqa: BLE001  # whatever must arrive is sent again
+                self._failed(error)
+                # Otherwise calls that each time out would pile up during an outage.
+                while not self._calls.empty():
+                    if self._calls.get() is None:
+                        return
+
+
 class CelerySchedulerTransport(_End):
     """The `SchedulerTransport` over Celery."""
 
@@ -73,7 +111,7 @@ class CelerySchedulerTransport(_End):
         self._broker = self.connect()
         self._connection = BrokerConnection(self._app)
         self._commands: deque[tuple[Any, bytes]] = deque()
-        self._sender = Sender(self._state)
+        self._sender = _Sender(self._state)
         self._closed = threading.Event()
         closed = self._closed
         caught_up = threading.Event()
@@ -118,7 +156,7 @@ class CeleryWorkerTransport(_End):
         """Start the Celery worker."""
         self._broker = self.connect()
         self._worker = worker
-        self._sender = Sender(self._state)
+        self._sender = _Sender(self._state)
         self._closed = threading.Event()
         consumer = CeleryWorker(worker, self._url, self._broker.queue(worker), joining(deliver), self._closed)
         loop = asyncio.get_running_loop()

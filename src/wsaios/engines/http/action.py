@@ -12,11 +12,18 @@ import httpcore
 import httpx
 import msgspec
 
-from wsaios.engines.http.errors import CallRefused, CallTimedOut, ReplyRefused, Unreachable
+from wsaios.engines.http.errors import (
+    CallRefused,
+    CallTimedOut,
+    ReplyRefused,
+    StatusFailed,
+    TooManyRequests,
+    Unreachable,
+)
 from wsaios.engines.http.network import GuardedNetwork, GuardedTransport, Resolve, system_resolve
-from wsaios.engines.http.reply import failure_of, result_of, shown
 from wsaios.engines.private_hosts import ALL_HOSTS, NO_HOSTS, PrivateHosts
 from wsaios.engines.provider.classify import blames_certificate
+from wsaios.engines.provider.retry_after import RETRY_AFTER_STATUSES, TOO_MANY, parse_retry_after
 from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import CERTIFICATE_ADVICE
@@ -27,6 +34,20 @@ MAX_REDIRECTS: Final = 3
 DEFAULT_TIMEOUT_S: Final = 30.0
 DEFAULT_REPLY_BYTES: Final = 1 << 20
 _FAILED_FROM: Final = 400
+
+_ERROR_BODY_BYTES: Final = 2_000
+_KEPT_HEADERS: Final = (
+    "content-type",
+    "content-length",
+    "content-location",
+    "date",
+    "etag",
+    "last-modified",
+    "link",
+    "location",
+    "retry-after",
+    "x-request-id",
+)
 
 
 class HttpAction:
@@ -101,7 +122,7 @@ class HttpAction:
             response = await client.send(request, stream=True)
             try:
                 if not response.is_success:
-                    raise await failure_of(response, self._now_s())
+                    raise await _failure_of(response, self._now_s())
                 return response.status_code
             finally:
                 await response.aclose()
@@ -122,12 +143,12 @@ class HttpAction:
             async with asyncio.timeout(timeout_s), client:
                 return await exchange(client)
         except TimeoutError, httpcore.TimeoutException, httpx.TimeoutException:
-            raise CallTimedOut(shown(target), timeout_s) from None
+            raise CallTimedOut(_shown(target), timeout_s) from None
         except (httpcore.NetworkError, httpcore.ProtocolError, httpx.HTTPError, httpx.InvalidURL) as error:
             reason = str(error) or type(error).__name__
             if blames_certificate(error):
                 reason += f"; {CERTIFICATE_ADVICE}"
-            raise Unreachable(shown(target), reason) from error
+            raise Unreachable(_shown(target), reason) from error
 
     async def aclose(self) -> None:
         """Close all connections. Later calls open new ones."""
@@ -147,12 +168,12 @@ class HttpAction:
                 request = response.next_request
             finally:
                 await response.aclose()
-        raise ReplyRefused(shown(request.url), f"redirected more than {MAX_REDIRECTS} times")
+        raise ReplyRefused(_shown(request.url), f"redirected more than {MAX_REDIRECTS} times")
 
     async def _answer(self, response: httpx.Response) -> dict[str, Any]:
         if response.status_code >= _FAILED_FROM:
-            raise await failure_of(response, self._now_s())
-        return await result_of(response, self._max_reply_bytes)
+            raise await _failure_of(response, self._now_s())
+        return await _result_of(response, self._max_reply_bytes)
 
     def _transport(self, *, allow_private: bool) -> GuardedTransport:
         # Keep two pools: a connection to a private address must not be reused by a call that does not allow one.
@@ -166,7 +187,7 @@ class HttpAction:
 
 def _check_destination(url: httpx.URL) -> None:
     if url.scheme not in {"http", "https"} or not url.host:
-        raise CallRefused(shown(url), "only http:// and https:// URLs with a host are allowed")
+        raise CallRefused(_shown(url), "only http:// and https:// URLs with a host are allowed")
 
 
 def _ssl_context() -> ssl.SSLContext:
@@ -209,3 +230,61 @@ def _headers(*, with_body: bool) -> dict[str, str]:
     # Ask for no compression: a small compressed response could expand to an enormous one.
     headers = {"accept": "application/json, */*;q=0.5", "accept-encoding": "identity", "user-agent": "wsaios"}
     return headers | {"content-type": "application/json"} if with_body else headers
+
+
+def _shown(url: httpx.URL) -> str:
+    """Return the URL for display, without the user, password and query, which may contain secrets."""
+    return str(url.copy_with(username=None, password=None, query=None, fragment=None))
+
+
+async def _result_of(response: httpx.Response, max_bytes: int) -> dict[str, Any]:
+    """Return the status, the `_KEPT_HEADERS` and the body: ``json`` if declared and valid as JSON, else ``text``.
+
+    Raises:
+        ReplyRefused: the body is longer than `max_bytes`, or is compressed although that was not requested.
+    """
+    encoding = response.headers.get("content-encoding", "identity")
+    if encoding not in ("", "identity"):
+        raise ReplyRefused(_shown(response.url), f"the response is compressed ({encoding}), which was not requested")
+    body = await _read_reply(response, max_bytes + 1)
+    if len(body) > max_bytes:
+        raise ReplyRefused(_shown(response.url), f"the response is longer than the limit of {max_bytes} bytes")
+    headers = {name: response.headers[name] for name in _KEPT_HEADERS if name in response.headers}
+    answer: dict[str, Any] = {"status": response.status_code, "headers": headers}
+    kind = response.headers.get("content-type", "").partition(";")[0].strip().lower()
+    if kind == "application/json" or kind.endswith("+json"):
+        try:
+            return answer | {"json": msgspec.json.decode(body)}
+        except msgspec.DecodeError, RecursionError:
+            pass
+    return answer | {"text": _reply_text(body, response)}
+
+
+async def _failure_of(response: httpx.Response, now_s: float) -> StatusFailed:
+    """Return the error for an unsuccessful status, with the start of the body. `now_s` is Unix time."""
+    body = await _read_reply(response, _ERROR_BODY_BYTES)
+    compressed = response.headers.get("content-encoding", "identity") not in ("", "identity")
+    text = "" if compressed else _reply_text(body, response).strip()
+    asks = response.headers.get("retry-after") if response.status_code in RETRY_AFTER_STATUSES else None
+    wait_s = None if asks is None else parse_retry_after(asks, now_s)
+    kind = TooManyRequests if response.status_code == TOO_MANY else StatusFailed
+    return kind(_shown(response.url), response.status_code, text, wait_s)
+
+
+async def _read_reply(response: httpx.Response, at_most: int) -> bytes:
+    body = bytearray()
+    async for chunk in response.aiter_raw():
+        body += chunk
+        if len(body) >= at_most:
+            break
+    return bytes(body[:at_most])
+
+
+def _reply_text(body: bytes, response: httpx.Response) -> str:
+    try:
+        text = body.decode(response.charset_encoding or "utf-8", errors="replace")
+    except LookupError, ValueError:
+        # The charset is unknown or is not a usable text encoding.
+        text = body.decode(errors="replace")
+    # Some encodings can produce lone surrogates, which a JSON result cannot contain.
+    return text.encode(errors="replace").decode()

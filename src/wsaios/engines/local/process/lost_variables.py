@@ -7,11 +7,13 @@ change made to it in place reaches later calls.
 
 import decimal
 import logging
+import sys
+from contextlib import suppress
 from contextvars import Context, ContextVar
+from datetime import tzinfo
 from typing import Any, Final
 
 from wsaios.engines.local.process.decimal_settings import DECIMAL_CONTEXT, settings_of
-from wsaios.engines.local.process.django_variables import DJANGO_VARIABLE, is_active, setting_in
 from wsaios.engines.local.process.wire import LogMessage
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ports.engine import Ended, Verdict
@@ -29,6 +31,8 @@ _FLASK_ERRORS: Final = {
     "'flask.app_ctx'": "Working outside of application context",
     "'flask.request_ctx'": "Working outside of request context",
 }
+
+_DJANGO_VARIABLE: Final = "asgiref.local"
 
 
 class LostVariables:
@@ -74,16 +78,45 @@ def _ran_without(name: str, outcome: Ended) -> bool:
 def _name_of(variable: ContextVar[Any], value: Any) -> str:
     if variable is DECIMAL_CONTEXT:
         return "that holds the settings of decimal"
-    if variable.name == DJANGO_VARIABLE:
-        return f"that holds {setting_in(value)}"
+    if variable.name == _DJANGO_VARIABLE:
+        return f"that holds {_django_setting_in(value)}"
     name = repr(storable(variable.name))
     return f"{name} (usually {_CONTENTS[variable.name]})" if variable.name in _CONTENTS else name
+
+
+def _django_setting_in(storage: Any) -> str | None:
+    """Return which setting a variable's value holds, or None if it is neither a time zone nor a language.
+
+    This does not import Django. All of Django's variables have the same name. The others, such as that of its caches,
+    it sets whenever it needs them.
+    """
+    value = _django_value_in(storage)
+    if isinstance(value, tzinfo):
+        return "Django's time zone"
+    return "Django's language" if hasattr(type(value), "to_language") else None
+
+
+def _is_active_in_django(storage: Any) -> bool:
+    """Return whether the current context has this time zone or language too, as its own or as the default."""
+    value = _django_value_in(storage)
+    # Django raises an error if its settings are missing or invalid.
+    with suppress(Exception):
+        if isinstance(value, tzinfo):
+            return str(value) == str(sys.modules["django.utils.timezone"].get_current_timezone())
+        return bool(value.to_language() == sys.modules["django.utils.translation"].get_language().lower())
+    return False
+
+
+def _django_value_in(storage: Any) -> Any:
+    # Older versions of asgiref store the dict itself.
+    attributes = getattr(storage, "data", storage)
+    return attributes.get("value") if isinstance(attributes, dict) else None
 
 
 def _has_changed(variable: ContextVar[Any], value: Any, start: Context) -> bool:
     if variable is DECIMAL_CONTEXT:
         return not _reaches_next_call(variable, value)
-    if variable.name == DJANGO_VARIABLE and setting_in(value) is None:
+    if variable.name == _DJANGO_VARIABLE and _django_setting_in(value) is None:
         return False
     return value is not start.get(variable, _MISSING) and not variable.name.startswith(_OWN_PREFIX)
 
@@ -92,8 +125,8 @@ def _reaches_next_call(variable: ContextVar[Any], value: Any) -> bool:
     """Return whether the next call reads this value too, because an import has set it or because it is the default."""
     if variable is DECIMAL_CONTEXT:
         return settings_of(value) == settings_of(variable.get(decimal.DefaultContext))
-    if variable.name == DJANGO_VARIABLE:
-        return is_active(value)
+    if variable.name == _DJANGO_VARIABLE:
+        return _is_active_in_django(value)
     try:
         return variable.get() is value
     except LookupError:
