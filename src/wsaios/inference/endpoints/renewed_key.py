@@ -2,16 +2,17 @@
 
 import asyncio
 import inspect
+import shutil
+import subprocess
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
 from wsaios.config.secrets import add_secrets
 from wsaios.inference.backend import KeyFunction
 from wsaios.inference.endpoints.api_key import ApiKey, Refusal
-from wsaios.inference.endpoints.key_command import printed_key
 from wsaios.kernel.errors import ModelUnavailable
 
 KeySource = Path | tuple[str, ...] | KeyFunction
@@ -22,6 +23,9 @@ _COMMAND_FRESH_S: Final = 300.0
 _FUNCTION_S: Final = 60.0
 _HIDDEN_KEYS: Final = 4
 """An answer to a request that is still running may quote an earlier key."""
+
+_COMMAND_TIMEOUT_S: Final = 60.0
+_TRY_IT: Final = "run it yourself to see why, since WSAIOS does not show what it prints"
 
 
 class RenewedKey(ApiKey):
@@ -88,7 +92,7 @@ class RenewedKey(ApiKey):
         if isinstance(self._source, Path):
             return await asyncio.to_thread(self._read, self._source)
         if isinstance(self._source, tuple):
-            return await asyncio.to_thread(printed_key, self._model, self._source)
+            return await asyncio.to_thread(_printed_key, self._model, self._source)
         try:
             async with asyncio.timeout(_FUNCTION_S):
                 key = await asyncio.to_thread(self._source)
@@ -122,3 +126,34 @@ def _demand_on(source: KeySource) -> str:
     if isinstance(source, Path):
         return "api_key_file must hold"
     return "api_key_command must print only" if isinstance(source, tuple) else "api_key_function must return"
+
+
+def _printed_key(model: str, words: Sequence[str]) -> str:
+    """Return the standard output of a program. This blocks, and uses no shell.
+
+    Nothing that the program prints goes into an error.
+
+    Raises:
+        ModelUnavailable: the program cannot be started, fails, or takes too long.
+    """
+    # On Windows, `az` and `gcloud` are found only with the extension that this adds.
+    program = shutil.which(words[0]) or words[0]
+    try:
+        finished = subprocess.run(  # noqa: S603  # only a node's own file or code can name it
+            [program, *words[1:]],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            timeout=_COMMAND_TIMEOUT_S,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        reason = f"api_key_command did not end within {_COMMAND_TIMEOUT_S:g} s; {_TRY_IT}"
+        raise ModelUnavailable(model, reason) from None
+    except OSError as error:
+        # The words are not quoted, because they may be a key that was pasted into the wrong place.
+        reason = f"the program in api_key_command cannot be started: {error.strerror}"
+        raise ModelUnavailable(model, reason) from None
+    if finished.returncode:
+        raise ModelUnavailable(model, f"api_key_command ended with status {finished.returncode}; {_TRY_IT}")
+    return finished.stdout.decode("utf-8-sig", errors="replace")

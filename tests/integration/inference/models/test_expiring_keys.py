@@ -152,7 +152,7 @@ async def test_a_command_that_fails_runs_once_too_and_is_an_outage_if_its_key_ha
     ],
 )
 async def test_what_a_command_prints_is_in_no_error(service, monkeypatch, capfd, code, message):
-    monkeypatch.setattr("wsaios.inference.endpoints.key_command.TIMEOUT_S", 0.3 if "sleep" in code else 60)
+    monkeypatch.setattr("wsaios.inference.endpoints.renewed_key._COMMAND_TIMEOUT_S", 0.3 if "sleep" in code else 60)
     with pytest.raises(ModelUnavailable, match=message) as raised:
         await ask(base_url=service.url, api_key_command=key_command(code))
     assert OLD not in str(raised.value) + str(capfd.readouterr())
