@@ -9,19 +9,20 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from wsaios.definitions.model_inputs import estimate_text_tokens, estimate_tokens
 from wsaios.inference.formats.requests import CHAT
 from wsaios.inference.formats.responses_api.fields import required
 from wsaios.inference.messages_api.from_chat import TranslatedAnswer
 from wsaios.inference.messages_api.native_answer import NativeAnswer
 from wsaios.inference.messages_api.to_chat import ChatRequest, chat_request, check_answerable
+from wsaios.inference.serving.estimates import texts_read
 from wsaios.kernel.errors import QuotaExceeded
-from wsaios.kernel.ports.model import UnusableAnswer
+from wsaios.kernel.ports.model import ModelInput, UnusableAnswer
 from wsaios.server.access.identity import Role
 from wsaios.server.access.quotas import PER_PERIOD
 from wsaios.server.rest import event_stream
 from wsaios.server.rest.anthropic.errors import AnthropicError, error_response, translated_error, without_retry
 from wsaios.server.rest.anthropic.stream_format import Answer, MessagesFormat
-from wsaios.server.rest.anthropic.token_estimate import estimate_request
 from wsaios.server.rest.online_calls import OnlineCall
 from wsaios.server.rest.openai.errors import Refusal
 from wsaios.server.rest.openai.models import handler_of
@@ -38,6 +39,10 @@ _MAX_LOGGED_NAMES: Final = 500
 _MAX_NAME_CHARS: Final = 80
 _EXCLUDED_STOP_REASONS: Final = {"required": "end_turn", "none": "tool_use"}
 """For a chat's ``tool_choice``, the stop reason that shows that the server has ignored it."""
+
+_ATTACHMENT_TOKENS: Final = 1_600
+"""About what Claude counts for a large image or a page."""
+_SCHEMA_FIELDS: Final = ("tools", "response_format", "output_config")
 
 
 class TokenCount(msgspec.Struct):
@@ -73,7 +78,7 @@ async def anthropic_create_message(call: Call, body: dict[str, Any]) -> Response
 @routes.add("POST", "/messages/count_tokens", Role.SUBMITTER, model_request=True)
 async def anthropic_count_tokens(call: Call, body: dict[str, Any]) -> TokenCount:
     """Estimate the input tokens of a request to Anthropic's Messages API. No model is called."""
-    return TokenCount(estimate_request(_translated(call, body).body))
+    return TokenCount(_estimate_request(_translated(call, body).body))
 
 
 def serves(request: Request) -> bool:
@@ -128,3 +133,15 @@ def _log_ignored_tool_choice(call: Call, model: str, tool_choice: str, stop_reas
         logged.add(model)
         message = "the model's server has ignored the tool_choice of a request to /v1/messages; use one that obeys it"
         call.gateway.log.warning(message, model=model, stop_reason=stop_reason)
+
+
+def _estimate_request(body: dict[str, Any]) -> int:
+    """Estimate the tokens of the messages, the tools and the schema. An image or a PDF counts as a fixed number.
+
+    The estimate needs no tokenizer and no call.
+    """
+    pieces = [list(texts_read(message)) for message in body["messages"]]
+    messages = [{"content": "\n".join(filter(None, texts))} for texts in pieces]
+    attachments = sum(texts.count(None) for texts in pieces)
+    schemas = "".join(msgspec.json.encode(body[name]).decode() for name in _SCHEMA_FIELDS if name in body)
+    return estimate_tokens(ModelInput(messages)) + estimate_text_tokens(schemas) + attachments * _ATTACHMENT_TOKENS
