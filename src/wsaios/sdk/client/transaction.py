@@ -23,7 +23,6 @@ from wsaios.kernel.tasks.task import NewTask
 from wsaios.ledger.postgres.driver.address import SCHEMA, channel_of, checked_schema
 from wsaios.ledger.statements import migrations, oldest_usable
 from wsaios.scheduler.service.submit import Limits
-from wsaios.sdk.client.orm_connections import driver_connection, is_async_wrapper
 from wsaios.sdk.client.own_order_key import refuse_own_order_key
 from wsaios.sdk.client.redirection import redirected_intake
 from wsaios.transport.encoding import plain
@@ -41,6 +40,8 @@ _NO_TRANSACTION: Final = (
     "no transaction is open on it, so a rollback could not undo the task; begin one (with Django: "
     "transaction.atomic()), or submit with a wsaios.Client"
 )
+
+_SQLALCHEMY_ASYNC: Final = "sqlalchemy.ext.asyncio"
 
 
 class DjangoConnection(Protocol):
@@ -116,7 +117,7 @@ def submit_in(
             on it since. In that case the transaction can continue.
     """
     submitting = _submit(connection, handler, arguments, schema, options)
-    if _is_async(connection) or is_async_wrapper(connection):
+    if _is_async(connection) or _is_async_wrapper(connection):
         return submitting
     try:
         submitting.send(None)  # on a blocking connection the coroutine never suspends
@@ -150,7 +151,7 @@ async def _submit(
         task.idempotency_window_us,
         list(task.depends_on),
     ]
-    driver = await driver_connection(connection)
+    driver = await _driver_connection(connection)
     _check_transaction(driver)
     if (reserve := redirected_intake()) is not None:
         task_id, store = reserve(left)
@@ -276,3 +277,55 @@ def _query(schema: str, oldest: int, values: list[str]) -> str:
         f"AND proconfig @> ARRAY['search_path=' || quote_ident('{schema}') || ', pg_temp']) AS here, "
         f'"{schema}".intake_leave(nullif(bell, bell)::bigint, {", ".join(arguments)}) AS told) AS tried ON true'
     )
+
+
+def _is_async_wrapper(connection: object) -> bool:
+    """Return whether this is an async session or connection of SQLAlchemy."""
+    return _is_any(connection, _SQLALCHEMY_ASYNC, "AsyncSession", "async_scoped_session", "AsyncConnection")
+
+
+async def _driver_connection(connection: Any) -> Any:
+    """Return the connection on which an ORM runs its transaction, and any other object as it is.
+
+    This suspends only if `_is_async_wrapper` is true.
+
+    Neither Django nor SQLAlchemy is imported here.
+    """
+    if _is_django(connection):
+        connection.ensure_connection()
+        connection.validate_no_broken_transaction()
+        return connection.connection
+    if _is_any(connection, "sqlalchemy.orm", "Session", "scoped_session"):
+        return _begun(connection.connection())
+    if _is_any(connection, "sqlalchemy.engine", "Connection"):
+        return _begun(connection)
+    if _is_any(connection, _SQLALCHEMY_ASYNC, "AsyncSession", "async_scoped_session"):
+        connection = await connection.connection()
+    if _is_any(connection, _SQLALCHEMY_ASYNC, "AsyncConnection"):
+        return await connection.run_sync(_begun)
+    return connection
+
+
+def _is_django(connection: object) -> bool:
+    # `django.db.connection` is a proxy, and the values of `django.db.connections` are not.
+    is_proxy = _is_any(connection, "django.utils.connection", "ConnectionProxy") and hasattr(connection, "vendor")
+    return is_proxy or _is_any(connection, "django.db.backends.base.base", "BaseDatabaseWrapper")
+
+
+def _begun(connection: Any) -> Any:
+    """Return the driver's connection, once both SQLAlchemy and the driver have begun the transaction.
+
+    SQLAlchemy begins its own with the first statement, and until then its `commit` does nothing. It begins that of
+    asyncpg only then too.
+    """
+    driver = connection.connection.driver_connection
+    is_idle_asyncpg = connection.dialect.driver == "asyncpg" and not driver.is_in_transaction()
+    if is_idle_asyncpg or not connection.in_transaction():
+        connection.exec_driver_sql("SELECT 1")
+    return driver
+
+
+def _is_any(value: object, module_name: str, *class_names: str) -> bool:
+    """Return whether a value is an instance of one of a module's classes. It cannot be unless the module is loaded."""
+    module = sys.modules.get(module_name)
+    return module is not None and isinstance(value, tuple(getattr(module, name) for name in class_names))
