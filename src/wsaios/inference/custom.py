@@ -10,6 +10,7 @@ from typing import Any
 
 from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.backend import Instance
+from wsaios.kernel.codec.vectors import Vector, as_list, from_array
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
@@ -81,12 +82,14 @@ class CustomModel(Instance):
         return await self._outputs("embed", inputs)
 
     async def _outputs(self, method: str, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
-        results = _plain(await self._call(getattr(self._instance, method), list(inputs)))
+        convert = _vectors if method == "embed" else _plain
+        results = as_list(convert(await self._call(getattr(self._instance, method), list(inputs))))
         if not isinstance(results, list | tuple) or len(results) != len(inputs):
             returned = f"{len(results)} outputs" if isinstance(results, list | tuple) else type(results).__name__
             raise UnusableAnswer(f"{method} must return a list of {len(inputs)} outputs, but returned {returned}")
         return [
-            output if isinstance(output, ModelOutput | Exception) else ModelOutput(_plain(output)) for output in results
+            output if isinstance(output, ModelOutput | Exception) else ModelOutput(convert(output))
+            for output in results
         ]
 
     async def _call(self, function: Callable[..., Any], *arguments: object) -> Any:
@@ -103,6 +106,12 @@ def _in_thread(function: Callable[..., Any], *arguments: object) -> Any:
     except StopIteration as error:
         # An asyncio future cannot hold this exception, so its caller would wait for ever.
         raise RuntimeError("the model raised StopIteration") from error
+
+
+def _vectors(value: Any) -> Any:
+    """Convert an array of float32 to vectors, and any other array or tensor to lists."""
+    value = from_array(value)
+    return value if type(value) is Vector else _plain(value)
 
 
 def _plain(value: Any) -> Any:

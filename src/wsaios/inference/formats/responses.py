@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from wsaios.inference.formats.endings import worst_reason
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, choices_of
+from wsaios.kernel.codec.vectors import Vector
 from wsaios.kernel.ports.model import ApiRequest, ModelOutput, UnusableAnswer
 from wsaios.kernel.providers.stored_response import stored_response
 
@@ -106,7 +107,9 @@ def _completion_logprobs(logprobs: Any) -> Any:
 
 
 def _vector(value: Any, *, packed: bool) -> Any:
-    """Return a vector as it is, or as little-endian float32 in base64."""
+    """Return a vector as a list, or as little-endian float32 in base64."""
+    if type(value) is Vector:
+        return base64.b64encode(value.data).decode() if packed else value.tolist()
     try:
         data = struct.pack(f"<{len(value)}f", *value)
     except TypeError, OverflowError, struct.error:

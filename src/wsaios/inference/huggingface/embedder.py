@@ -1,6 +1,6 @@
 """Compute vectors with a sentence-transformers model, inside a worker process."""
 
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 from sentence_transformers import SentenceTransformer
@@ -11,9 +11,8 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
 from wsaios.inference.huggingface.params import EmbeddingParams, parse
 from wsaios.inference.worker.child import Call
+from wsaios.kernel.codec.vectors import Vector, from_float32
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
-
-_DECIMALS: Final = 8
 
 
 class Embedder:
@@ -38,7 +37,7 @@ class Embedder:
             if call.cancelled():
                 return []
             texts = [call.inputs[row].text for row in batch]
-            vectors = self._model.encode(texts, batch_size=len(texts), show_progress_bar=False).astype(np.float64)
+            vectors = self._model.encode(texts, batch_size=len(texts), show_progress_bar=False).astype(np.float32)
             for row, vector in zip(batch, vectors, strict=True):
                 try:
                     outputs[row] = ModelOutput(_shortened(vector, call.inputs[row]), None, lengths[row], 0)
@@ -54,11 +53,11 @@ class Embedder:
         return [len(tokens) for tokens in encoded["input_ids"]]
 
 
-def _shortened(vector: Any, given: ModelInput) -> list[float]:
+def _shortened(vector: Any, given: ModelInput) -> Vector | list[float]:
     """Return the first `dimensions` numbers, scaled to the length of the whole vector."""
     dimensions = parse(given.params, EmbeddingParams).dimensions
     if dimensions is not None:
         if dimensions > len(vector):
             raise InvalidRequest(f"dimensions is {dimensions}, but the model's vectors have only {len(vector)}")
         vector = vector[:dimensions] * np.linalg.norm(vector) / (np.linalg.norm(vector[:dimensions]) or 1.0)
-    return list(vector.round(_DECIMALS).tolist())
+    return from_float32(vector.astype("<f4").tobytes())

@@ -1,7 +1,6 @@
 """Extract outputs from the responses of the chat, completions, embeddings and rerank APIs."""
 
 import base64
-import struct
 from collections.abc import Sequence
 from http import HTTPStatus
 from itertools import accumulate, pairwise
@@ -16,9 +15,9 @@ from wsaios.inference.openai.errors import ApiError
 from wsaios.inference.openai.token_counts import counted
 from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.codec.vectors import NUMBER_BYTES, Vector, from_float32
 from wsaios.kernel.ports.model import ModelOutput, UnusableAnswer
 
-_FLOAT32_BYTES: Final = 4
 _VERSION_CHARS: Final = 200
 _EXPLAINED: Final = frozenset({Ending.TOOL_CALL, Ending.CUT_OFF, Ending.REFUSED})
 _DAY_S: Final = 86_400
@@ -210,15 +209,15 @@ def vectors_of(document: object, texts: Sequence[str], *, packed: bool = False) 
     return outputs
 
 
-def _numbers(vector: list[float] | str) -> list[float]:
+def _numbers(vector: list[float] | str) -> Vector | list[float]:
     """Decode little-endian float32 in base64. Any other text gives no numbers."""
     if not isinstance(vector, str):
         return vector
     try:
         data = base64.b64decode(vector, validate=True)
-        return list(struct.unpack(f"<{len(data) // _FLOAT32_BYTES}f", data))
-    except ValueError, struct.error:
+    except ValueError:
         return []
+    return [] if len(data) % NUMBER_BYTES else from_float32(data)
 
 
 def _text(content: object) -> str:

@@ -14,6 +14,7 @@ from wsaios.definitions.labels import labels_in
 from wsaios.inference.nearest_label import KEPT_LABEL_SETS, LabelSet, Vector
 from wsaios.inference.serving.cache import IsUsable
 from wsaios.inference.serving.calls import Answer, Call
+from wsaios.kernel.codec.vectors import as_list
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 
@@ -68,7 +69,7 @@ class _ServedLabels:
             if isinstance(answer, Exception):
                 error = answer
             else:
-                self._vectors[text] = array("d", answer.value)
+                self._vectors[text] = array("d", as_list(answer.value))
                 self._vector_space = self._vector_space or _vector_space(answer)
         return error
 
@@ -81,7 +82,7 @@ class _ServedLabels:
         if isinstance(answer, Exception):
             return answer
         try:
-            (choice,) = self.labels.choose([answer.value])
+            (choice,) = self.labels.choose([as_list(answer.value)])
         except (TypeError, ValueError) as error:
             return UnusableAnswer(f"the row's vector cannot be compared with those of the labels: {error}")
         return replace(answer, value=choice.label, margin=self.labels.margin(choice))

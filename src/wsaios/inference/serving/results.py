@@ -12,7 +12,7 @@ from wsaios.inference.formats.endings import Ending, ending_of
 from wsaios.inference.formats.refusals import LESS_REASONING
 from wsaios.inference.serving.calls import Answer
 from wsaios.kernel.batches.answer_index import Origin
-from wsaios.kernel.codec.vectors import as_float32
+from wsaios.kernel.codec.vectors import from_array, from_list
 from wsaios.kernel.cut_off import quoted_answer
 from wsaios.kernel.models.thinking import split_thinking
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
@@ -92,10 +92,10 @@ def with_cut_off_mark[A: Answer](answer: A) -> A | ModelOutput:
 
 
 def with_float32_vector(given: ModelInput, answer: Answer) -> Answer:
-    """Return an embedding model's answer with the numbers that the ledger can pack. A whole request's stay exact."""
+    """Return an embedding model's answer with a `Vector` in place of its numbers. A whole request's stay exact."""
     if given.request is not None or given.schema is not None or not isinstance(answer, ModelOutput):
         return answer
-    return replace(answer, value=as_float32(answer.value))
+    return replace(answer, value=from_list(from_array(answer.value)))
 
 
 def reasoning_hint(answer: ModelOutput) -> str:

@@ -19,6 +19,7 @@ from wsaios.inference.serving.answer_checks import TooCostly, checked_answer, ch
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.results import reasoning_hint
 from wsaios.kernel.batches.answer_index import Origin
+from wsaios.kernel.codec.vectors import as_list
 from wsaios.kernel.cut_off import quoted_answer
 from wsaios.kernel.ports.model import ErrorResponse, ModelInput, ModelOutput, UnusableAnswer
 from wsaios.kernel.reports.views import ANSWER_CUT_OFF
@@ -94,7 +95,7 @@ async def _checked(
     """Return the answer with its parsed value, or its error, or the input that asks for a correction."""
     if isinstance(answer, Exception) or given.schema is None or answer.tool_calls:
         return answer
-    text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(answer.value).decode()
+    text = answer.value if isinstance(answer.value, str) else msgspec.json.encode(as_list(answer.value)).decode()
     cut_off = ending_of(answer) == Ending.CUT_OFF
     labels = None if is_multi_label(given.schema) else labels_in(given.schema)
     check = checked_fields if has_fields else checked_answer

@@ -5,6 +5,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.inference.errors import InvalidRequest, ModelError
+from wsaios.kernel.codec.vectors import from_msgpack, to_msgpack
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
 HEADER_BYTES: Final = 8
@@ -49,9 +50,13 @@ class Failure(msgspec.Struct, tag=True):
 
 
 class Output(msgspec.Struct, tag=True):
-    """The result for one input."""
+    """The result for one input. A `Vector` travels as its bytes."""
 
     output: ModelOutput
+
+    def __post_init__(self) -> None:
+        if isinstance(value := self.output.value, msgspec.msgpack.Ext):
+            self.output = msgspec.structs.replace(self.output, value=from_msgpack(value.code, value.data))
 
 
 class Reply(msgspec.Struct):
@@ -67,5 +72,5 @@ class Reply(msgspec.Struct):
 
 def framed(message: object) -> bytes:
     """Encode a message with its length."""
-    body = msgspec.msgpack.encode(message)
+    body = msgspec.msgpack.encode(message, enc_hook=to_msgpack)
     return len(body).to_bytes(HEADER_BYTES) + body

@@ -10,6 +10,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 from wsaios.kernel.codec.library_values import to_builtin
+from wsaios.kernel.codec.vectors import Vector
 from wsaios.kernel.tasks.task import Failure
 
 MAX_DEPTH: Final = 100
@@ -45,8 +46,7 @@ class JsonWriter:
         except Exception as error:  # noqa: BLE001  # any encoder error is caused by the value
             return Failure("ResultNotJson", _first_flaw(value, what, _not_encodable) or f"{what}: {error}")
         if len(data) > self._max_bytes:
-            sizes = f"{len(data)} bytes, the limit is {self._max_bytes}"
-            return Failure("ResultTooLarge", f"{what} has {sizes}; {self._remedy}")
+            return self._too_large(data, what)
         # The encoder writes NaN and Infinity as null, so the slow check is needed only if the output contains null.
         if data.find(b"null") >= 0 and value is not None:
             flaw = _first_flaw(value, what, _not_finite)
@@ -65,6 +65,15 @@ class JsonWriter:
             if flaw:
                 return Failure("ResultNotJson", flaw)
         return data
+
+    def write_packed(self, vector: Vector) -> bytes | Failure:
+        """Return a result as a packed list, or the `Failure` that it is too large."""
+        data = vector.packed()
+        return data if len(data) <= self._max_bytes else self._too_large(data, "result")
+
+    def _too_large(self, data: bytes, what: str) -> Failure:
+        sizes = f"{len(data)} bytes, the limit is {self._max_bytes}"
+        return Failure("ResultTooLarge", f"{what} has {sizes}; {self._remedy}")
 
 
 def without_sets(value: Any) -> Any:

@@ -10,16 +10,20 @@ from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
+from wsaios.kernel.codec.vectors import Vector
+
 _SUBCLASSED: Final[tuple[tuple[type, Any], ...]] = ((str, str.__str__), (int, int.__int__), (float, float.__float__))
 
 
-def to_builtin(value: Any) -> Any:
+def to_builtin(value: Any) -> Any:  # noqa: PLR0911  # one for each kind
     """Return a form of `value` that msgspec can encode. Its items may need converting in turn.
 
     Raises:
         TypeError: the value has no JSON form.
     """
     kind = type(value)
+    if kind is Vector:
+        return value.tolist()
     if _is_path_or_url(kind):
         return str(value)
     if is_pydantic_model(kind):
