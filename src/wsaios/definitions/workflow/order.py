@@ -7,6 +7,7 @@ it deterministic, at a cost of O(V log V + E).
 from collections import deque
 from collections.abc import Sequence
 from heapq import heappop, heappush
+from itertools import batched
 from typing import NamedTuple
 
 Links = Sequence[Sequence[int]]
@@ -146,8 +147,8 @@ def unreached(
     """
     targets = sorted({target for asked in queries.values() for target in asked})
     missing: set[tuple[int, int]] = set()
-    for begin in range(0, len(targets), chunk):
-        bits = {target: 1 << position for position, target in enumerate(targets[begin : begin + chunk])}
+    for some in batched(targets, chunk, strict=False):
+        bits = {target: 1 << position for position, target in enumerate(some)}
         reach = [0] * len(parents)
         for number in order:
             mask = 0

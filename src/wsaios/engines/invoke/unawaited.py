@@ -45,17 +45,15 @@ def call_plain(function: Callable[..., Any], positional: tuple[Any, ...], named:
         NeverAwaited: it created a watched coroutine, and neither ran it, returned it nor handed it to other code.
     """
     created: _Created = {}
-    token = _CREATED.set(created)
     try:
-        value = function(*positional, **named)
+        with _CREATED.set(created):
+            value = function(*positional, **named)
     except (AttributeError, TypeError) as error:
         # These follow from using a coroutine as if it were its result.
         for coroutine, names in list(created.items()):
             if _is_unstarted(coroutine) and "coroutine" in str(error):
                 raise NeverAwaited(*names) from error
         raise
-    finally:
-        _CREATED.reset(token)
     if created:
         _check_none_dropped(created)
     return value

@@ -50,11 +50,8 @@ class Conversations:
         answers: dict[int, Answer] = {}
 
         async def ask(caller: Caller) -> None:
-            token = current_caller.set(caller)
-            try:
+            with current_caller.set(caller):
                 answers.update(zip(groups[caller], await call([inputs[at] for at in groups[caller]]), strict=True))
-            finally:
-                current_caller.reset(token)
 
         await (ask(*groups) if len(groups) == 1 else asyncio.gather(*map(ask, groups)))
         return [answers[at] for at in range(len(inputs))]

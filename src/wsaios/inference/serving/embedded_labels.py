@@ -5,6 +5,7 @@ from array import array
 from collections import defaultdict
 from collections.abc import Awaitable, Mapping, Sequence
 from functools import lru_cache, partial
+from itertools import batched
 from typing import Protocol
 
 import msgspec
@@ -54,8 +55,8 @@ class _ServedLabels:
                     return error
                 embed = partial(embed_cached, is_usable=lambda _, stored: self.is_comparable(stored), counts_hits=False)
             missing = [text for text in dict.fromkeys(self.labels.texts) if text not in self._vectors]
-            for first in range(0, len(missing), batch_size):
-                if (error := await self._embed(embed, payer, missing[first : first + batch_size])) is not None:
+            for some in batched(missing, batch_size, strict=False):
+                if (error := await self._embed(embed, payer, some)) is not None:
                     return error
             await asyncio.to_thread(self.labels.fit, [self._vectors[text] for text in self.labels.texts])
             self._is_fitted = True

@@ -72,10 +72,9 @@ class Meter:
 
     async def call(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
         """Return the outputs of `call`, and charge its requests however it ends."""
-        token = on_unanswered.set(self._count_unanswered)
-        started_token = on_answer_started.set(self._started.__setitem__)
         try:
-            outputs = await call(inputs)
+            with on_unanswered.set(self._count_unanswered), on_answer_started.set(self._started.__setitem__):
+                outputs = await call(inputs)
         except UnusableAnswer as error:
             # Its token counts cover the whole request, so only the first row is charged.
             self._count(inputs, [error])
@@ -85,8 +84,6 @@ class Meter:
             raise
         finally:
             self._started.clear()
-            on_answer_started.reset(started_token)
-            on_unanswered.reset(token)
         self._count(inputs, outputs)
         return outputs
 

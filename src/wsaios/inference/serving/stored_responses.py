@@ -60,16 +60,13 @@ class StoredResponses:
         # The gateway's clients may come from another account, whose reasoning the server would refuse.
         checked = [confine(at, keeps_encrypted=not given.at_most_once) for at, given in enumerate(inputs)]
         issuers = {stored_id: value.decode() for ids in owned for stored_id, value in ids.items()}
-        token = turn_issuers.set(issuers)
-        try:
+        with turn_issuers.set(issuers):
             answers = await _answer_allowed(call, checked)
             refused = [at for at, answer in enumerate(answers) if _is_bad_request(answer)]
             reduced = {at: given for at in refused if (given := confine(at, keeps_encrypted=False)) != checked[at]}
             for at, answer in zip(reduced, await _answer_allowed(call, list(reduced.values())), strict=True):
                 self._report_refused_reasoning(answer)
                 answers[at] = answer
-        finally:
-            turn_issuers.reset(token)
         expires_us = round((time.time() + _KEPT_S) * 1e6)
         created = [
             change

@@ -74,13 +74,10 @@ def durable(context: Context, name: str = "") -> Iterator[None]:
     if (outer := SCOPE.get()) is not None:
         outer.checked = True
     scope = Scope(context, "" if name == "" else f"{name}:", checked=bool(INSIDE.get()))
-    token = SCOPE.set(scope)
-    try:
+    with SCOPE.set(scope):
         yield
         if not scope.checked:
             scope.warn("no agent with Durability() ran inside durable()")
-    finally:
-        SCOPE.reset(token)
 
 
 def current_scope(user: str) -> Scope:

@@ -117,11 +117,8 @@ class LogRelay:
         self._dropped = 0
         if dropped:
             logging.getLogger("wsaios").warning("%d log records of workers were dropped: logging is too slow", dropped)
-        token = RELAYED.set(what.call)
-        try:
+        with RELAYED.set(what.call):
             _log(what) if isinstance(what, LogMessage) else _log_event(what)
-        finally:
-            RELAYED.reset(token)
 
     def _write(self, stream: TextIO | None, text: str) -> None:
         start = 0

@@ -12,6 +12,7 @@ A call is *restricted* if its caller is no operator, and so may not undo an oper
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
+from itertools import batched
 from typing import Final
 
 from wsaios.kernel.costs.accounts import LINEAGE, NO_LINEAGE
@@ -115,8 +116,7 @@ class BatchRunService:
         # On a running scheduler, rows start at once, so the new caps must come first.
         await control.define(batch.id, options, anew=True, restricted=restricted)
         caller = (await self._inspector.accounts.resolved(options)).get(LINEAGE, NO_LINEAGE)
-        for first in range(0, len(rows), _CHUNK_ROWS):
-            chunk = rows[first : first + _CHUNK_ROWS]
+        for chunk in batched(rows, _CHUNK_ROWS, strict=False):
             await asyncio.gather(*(control.resubmit(row, caller) for row in chunk))
         was_replaced = await self._records.get(_PAUSED_BY_REPLACEMENT, [str(batch.id)])
         if "stop" in batch.meta or was_replaced:

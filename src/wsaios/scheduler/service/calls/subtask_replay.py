@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import batched
 from typing import Any, Final
 
 from wsaios.kernel.costs.accounts import LINEAGE, Lineage, lineage_in
@@ -45,8 +46,8 @@ class SubtaskReplay:
 
         ranges = work.ranges if isinstance(work, Batch) else [(work, 1)]
         tasks = [outcome.id async for outcome, _ in self._waits.outcomes(ranges) if should_replay(outcome)]
-        for first in range(0, len(tasks), _CHUNK_ROWS):
-            await asyncio.gather(*(self._replay(task, caller) for task in tasks[first : first + _CHUNK_ROWS]))
+        for chunk in batched(tasks, _CHUNK_ROWS, strict=False):
+            await asyncio.gather(*(self._replay(task, caller) for task in chunk))
 
     async def _replay(self, task: int, caller: Lineage) -> None:
         with suppress(NotPossible, UnknownTask):

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
+from itertools import batched
 from typing import Final
 
 import msgspec
@@ -87,8 +88,8 @@ class FitService:
         return predictions
 
     async def _vectors(self, fit: Fit, rows: Sequence[int]) -> AsyncIterator[dict[int, array[float]]]:
-        for start in range(0, len(rows), _CHUNK_ROWS):
-            query = EntriesOfRows(fit.batch, fit.handler, tuple(rows[start : start + _CHUNK_ROWS]))
+        for chunk in batched(rows, _CHUNK_ROWS, strict=False):
+            query = EntriesOfRows(fit.batch, fit.handler, chunk)
             yield await self._reads.in_thread(_read_vectors, self._reads.blocking, query)
 
 
