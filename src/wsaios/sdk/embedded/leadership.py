@@ -4,11 +4,16 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
+import msgspec
+
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.ledger import RecoveryState
+from wsaios.kernel.ports.log import Log
+from wsaios.kernel.storage.cli_work import COMMANDS, CommandWork, work_command
 from wsaios.ledger.location import absolute_url
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.runtime.prune import retention_of
-from wsaios.scheduler.service.admin.interrupted_work import log_interrupted_work
 from wsaios.sdk.embedded.run_handlers import HandlerResolver, restore_trigger_handlers
 from wsaios.sdk.triggers import Declarations
 from wsaios.transport.listen import server_for
@@ -81,7 +86,7 @@ class Leadership:
         self.interrupted_tasks = self._wiring.service.work.count_interrupted(opening)
         # A command may be about to resume that work, so it says this later.
         if self._dispatcher is None and not self._wiring.settings.only_client:
-            log_interrupted_work(opening, self._wiring.log)
+            _log_interrupted_work(opening, self._wiring.log)
         try:
             for prerequisite in self.prerequisites:
                 await prerequisite.begin()
@@ -146,3 +151,16 @@ class Leadership:
     def abandon(self) -> None:
         """Release the ledger as a crash would, without the event loop. Running tasks restart under the next leader."""
         self._wiring.ledger.close()
+
+
+def _log_interrupted_work(opening: RecoveryState, log: Log) -> None:
+    """Log each batch and run that is paused because its command was interrupted, with how to resume it."""
+    records = {name: msgspec.convert(value, CommandWork) for part, name, value in opening.facts if part == COMMANDS}
+    if not records:
+        return
+    # A record outlasts its work until the next start.
+    unfinished = {encode(run.id, "run") for run in opening.runs}
+    unfinished |= {encode(batch.id, "batch") for batch in opening.batches}
+    for name in sorted(name for name in records.keys() & unfinished if records[name].interrupted):
+        advice = f"to resume it, repeat its command, or run `{work_command('resume', name)}` on this ledger"
+        log.warning("work is paused, because its command was interrupted", work=name, reason=advice)
