@@ -59,9 +59,9 @@ class _End:
 
 
 class _Sender:
-    """A thread that makes the calls that it is given. A call that fails is dropped, with all that wait behind it.
+    """A thread that makes blocking calls to a broker in order, off the event loop.
 
-    It runs the blocking calls to a broker in order, off the event loop.
+    A call that fails is dropped, with all that wait behind it.
     """
 
     def __init__(self, failed: Callable[[Exception], None]) -> None:

@@ -24,7 +24,7 @@ Queue = tuple[str, bool, bool]
 
 
 class _BatchProgress:
-    """Remembers when each batch last finished a row."""
+    """Remembers when each batch last finished a row, to tell those that make progress from those that have stalled."""
 
     def __init__(self) -> None:
         self._seen: dict[int, tuple[int, float]] = {}

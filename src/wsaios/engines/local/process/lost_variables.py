@@ -85,7 +85,7 @@ def _name_of(variable: ContextVar[Any], value: Any) -> str:
 
 
 def _django_setting_in(storage: Any) -> str | None:
-    """Return which setting a variable's value holds, or None if it is neither a time zone nor a language.
+    """Return which of Django's settings a variable's value holds, or None if it is neither a time zone nor a language.
 
     This does not import Django. All of Django's variables have the same name. The others, such as that of its caches,
     it sets whenever it needs them.

@@ -267,7 +267,7 @@ def _why_ended(outcome: Outcome) -> Why:
 
 
 async def _why_in_queue(reads: AsyncReads, view: TaskView, turn: Turn, most_counted: int) -> Why:
-    """Name the task that has the turn, and count the tasks ahead."""
+    """Explain a wait under an order key: name the task that has the turn, and count the tasks ahead."""
     queue = queue_name(view.shard.tenant, turn.key)
     query = RecordsBetween(QUEUES, queue, turn.entry_key(queue), most_counted, descending=False, now_us=0)
     entries = (await reads.asked(query)).records
@@ -298,7 +298,10 @@ async def _why_in_queue(reads: AsyncReads, view: TaskView, turn: Turn, most_coun
 
 
 def _with_preemption_limit(core: Core, why: Why, task: Task, shard: Shard, lane: str) -> Why:
-    """Add the rule to the explanation of such a job, and of a task that waits for one."""
+    """Explain that a running job has been preempted so often that urgent work now waits for its end.
+
+    The rule is added to the explanation of such a job, and of a task that waits for one.
+    """
     if task.state == State.RUNNING and has_used_preemptions(task):
         return replace(why, detail=f"{why.detail}; it {_PREEMPTION_RULE}")
     call = core.executor.slots.reservation((task.id, task.fence))
@@ -311,7 +314,7 @@ def _with_preemption_limit(core: Core, why: Why, task: Task, shard: Shard, lane:
 
 
 def _job_in_the_way(core: Core, shard: Shard, lane: str, limit: str) -> int | None:
-    """Return such a job of a lower class that holds a slot of this lane, or a part of this limit."""
+    """Return a job of a lower class that may not be preempted again, and holds a part of this lane or limit."""
     slots = core.executor.slots
     for task_id, fence in slots:
         call = slots.reservation((task_id, fence))
