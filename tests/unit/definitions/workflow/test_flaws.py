@@ -160,6 +160,16 @@ def test_what_is_no_yaml_that_json_can_carry_is_reported(text: str, told: str) -
             "item",
         ),
         ("⟦[1, 2]", "type", "not a list"),
+        ('{"name": "n", "description": "NaN", "steps": ⟦NaN}', "syntax", "NaN is not a JSON number"),
+        # JSON that libyaml would reject.
+        ('\t{"name": "n", "description": "\\ud83c\\udf89 \x7f",\n\t"steps": ⟦[]}', "type", "at least 1 element"),
+        (
+            '{"description": "\\ud83c\\udf89", "name": "n", ⟦"name": "n", "steps": [' + STEP + "}]}",
+            "duplicate-key",
+            "'name'",
+        ),
+        ('⟦{"name"\n: "n", "steps": []}', "type", "at least 1 element"),
+        ('⟦{"name"\n: "n", "name": "n", "steps": [' + STEP + "}]}", "duplicate-key", "'name'"),
     ],
 )
 def test_flaws_of_json_have_their_place_too(text: str, kind: FlawKind, told: str) -> None:

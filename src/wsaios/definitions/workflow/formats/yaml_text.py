@@ -236,12 +236,13 @@ _HANDLED: Final = {
 
 
 def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan, TextSpan]]:
-    """Return the spans of the key and the value at each wanted path. `text` must be valid YAML."""
+    """Return the spans of the key and the value at each wanted path, as far as `text` is valid YAML."""
     spans: dict[Path, tuple[TextSpan, TextSpan]] = {}
     frames: list[list[Any]] = []
     here: Path = ()
     key = TextSpan(0, 0)
-    loader = _yaml().CSafeLoader(text)
+    yaml = _yaml()
+    loader = yaml.CSafeLoader(text)
     try:
         while (event := loader.get_event()) is not None:
             kind = _HANDLED.get(type(event).__name__, "")
@@ -265,6 +266,8 @@ def locate_yaml(text: str, wanted: Container[Path]) -> dict[Path, tuple[TextSpan
                     frame[4] = False
                     frame[5] += 1
                     here = frame[1] if frame[0] == "begin_mapping" else (*frame[1], frame[5])
+    except yaml.YAMLError:
+        pass
     finally:
         loader.dispose()
     return spans
