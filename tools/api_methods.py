@@ -6,7 +6,7 @@ METHODS = {
         erase flush goal_cycles history limit lock order_by overview pause published quota replay resume retry rollout
         rollout_status route run_definition run_end run_result run_status run_steps runs search_runs search_tasks
         set_quota signal signal_task state_history status stream task_logs task_steps task_transcript tasks
-        unfinished_clean_ups update_batch update_run usage wait why workers
+        update_batch update_run usage wait why workers
     """,
     "AsyncClient": """
         aclose as_completed cancel delete_batch emit enqueue limit map pages pause publish replay result resume retry

@@ -9,7 +9,7 @@ from functools import partial
 from multiprocessing import get_context
 from types import ModuleType
 
-from tests.simulation import children, clean_up_promise, events, holds, order_keys, questions, run, trees, undos
+from tests.simulation import children, events, holds, order_keys, questions, run, trees, undos
 from tests.simulation.remote import history
 from tests.simulation.run import Result
 
@@ -28,7 +28,7 @@ def main() -> int:
     parser.add_argument("--trees", action="store_true", help="the seeds of work that starts other work, under caps")
     parser.add_argument("--events", action="store_true", help="the seeds of durable functions that wait for events")
     parser.add_argument("--order-keys", action="store_true", help="the seeds of tasks with order keys")
-    parser.add_argument("--clean-ups", action="store_true", help="the seeds of durable functions that are cancelled")
+    parser.add_argument("--undos", action="store_true", help="the seeds of durable functions that are cancelled")
     parser.add_argument("--children", action="store_true", help="the seeds of calls whose requests are sent twice")
     asked = parser.parse_args()
     family = history if asked.remote else run
@@ -40,9 +40,8 @@ def main() -> int:
         return _run_counted(trees, "--trees", seeds, "every total equals its bill")
     if asked.order_keys:
         return _run_counted(order_keys, "--order-keys", seeds, "no task overlapped, passed another or was stuck")
-    if asked.clean_ups:
-        status = _run_counted(undos, "--clean-ups", seeds, "every open undo was submitted exactly once")
-        return status or _run_counted(clean_up_promise, "--clean-ups", seeds, "every clean-up finished or was recorded")
+    if asked.undos:
+        return _run_counted(undos, "--undos", seeds, "every open undo was submitted once, and no stopped call went on")
     if asked.children:
         return _run_counted(children, "--children", seeds, "every step started one child")
     if asked.events:

@@ -267,7 +267,6 @@ class WorkerProgram:
             options.labels,
             options.resources,
             release=__version__,
-            cleans_up=True,
             embeds_labels=True,
             takes_examples=True,
             started_s=self._started_s,

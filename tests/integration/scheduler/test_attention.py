@@ -3,10 +3,8 @@
 import asyncio
 import re
 import shlex
-from datetime import UTC, datetime
 from functools import partial
 
-import msgspec
 import pytest
 from typer.testing import CliRunner
 
@@ -15,15 +13,8 @@ from wsaios import AsyncClient, Context, ModelOutput, Scheduler, Settings
 from wsaios.cli.root import app
 from wsaios.cli.task import listing as task_list
 from wsaios.kernel.costs.usage import Cap
-from wsaios.kernel.errors import InvalidInput
-from wsaios.kernel.functions.clean_ups import RECENTLY_UNFINISHED, UnfinishedCleanUp, recent_key
-from wsaios.kernel.ids import encode
-from wsaios.kernel.storage.record import RecordChange
 from wsaios.scheduler import requests
-from wsaios.scheduler.service.attention.clean_ups import count_clean_ups
-from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.sdk.admin import health
-from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.testing import FakeModel
 
@@ -151,30 +142,3 @@ async def test_the_command_of_many_failed_tasks_replays_only_those_that_were_cou
         await run_command(url, " ".join([replay, *task_ids]))
         assert [item.subject for item in await scheduler.attention() if item.kind == "failed_tasks"] == ["parent"]
         assert await run_command(url, listing) == ""
-
-
-def unfinished(task, tenant):
-    record = UnfinishedCleanUp(encode(task), "book", tenant, "not_run", "no lane", datetime.now(UTC), 1)
-    return RecordChange(RECENTLY_UNFINISHED, recent_key(tenant, task), msgspec.json.encode(record))
-
-
-async def test_many_unfinished_clean_ups_are_summed_up_counted_and_all_listed(url):
-    changes = [*(unfinished(task, "a") for task in range(1, 1203)), unfinished(2000, "a b")]
-    async with Scheduler(url) as scheduler:
-        ask = view_of(scheduler).ask
-        await ask(requests.PutRecords(changes))
-        item, omitted = await scheduler.attention()
-        assert omitted.what == "this list may omit other unfinished clean-ups"
-        assert item.what.startswith("book has at least 1,000 clean-ups that could not run: ")
-        assert item.what.endswith(f"{item.work[-1]} and 995 more")
-        (own,) = await ask(requests.ListAttention("a b"))
-        assert own.what == f"book has 1 clean-up that could not run: {encode(2000)}"
-        foreign_cursor = recent_key("a", 1).encode().hex()
-        assert len(await ask(requests.ListUnfinishedCleanUps("a b", foreign_cursor, 10))) == 1
-        with pytest.raises(InvalidInput, match="cursor"):
-            await ask(requests.ListUnfinishedCleanUps("", "00", 10))
-    with reading_of(url) as reads:
-        counts = await count_clean_ups(AsyncReads(reads, asyncio.to_thread), 0)
-    assert {kind: counted.count for kind, counted in counts.items()} == {"not_run": 1203, "failed": 0, "incomplete": 0}
-    listed = await asyncio.to_thread(CliRunner().invoke, app, ["task", "clean-ups", "--ledger", url])
-    assert [line.split()[0] for line in listed.stdout.splitlines()[1:]] == [*map(encode, [*range(1, 1203), 2000])]

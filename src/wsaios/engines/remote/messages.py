@@ -53,7 +53,7 @@ class Registration(msgspec.Struct, frozen=True):
         app: The ``MODULE:SCHEDULER`` that its handlers come from, if any.
         triggers: The names of the triggers which that application declares.
         shares_limits: The limits of its handlers apply to all workers together, not to each.
-        cleans_up, embeds_labels, takes_examples: Nothing here reads them, but a scheduler of release 0.15.0 withholds
+        embeds_labels, takes_examples: Nothing here reads them, but a scheduler of release 0.15.0 withholds
             work from a worker that does not set them.
     """
 
@@ -66,7 +66,6 @@ class Registration(msgspec.Struct, frozen=True):
     started_s: float = 0.0
     config_version: int = 0
     config_error: str = ""
-    cleans_up: bool = False
     app: str = ""
     triggers: tuple[str, ...] = ()
     shares_limits: bool = False

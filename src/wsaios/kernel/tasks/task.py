@@ -227,7 +227,6 @@ class HandlerSpec(msgspec.Struct, frozen=True):
         keep_slot: Whether its calls keep their slots and keys while they wait for models; None for only the keys.
         outage_timeout_s: That setting of a model.
         fallback: For a model in whose place a fallback answers now, that fallback's handler.
-        clean_up: False if none of its ``except`` and ``finally`` blocks has to run after a cancellation.
     """
 
     name: str
@@ -255,7 +254,6 @@ class HandlerSpec(msgspec.Struct, frozen=True):
     keep_slot: bool | None = None
     outage_timeout_s: float | None = None
     fallback: str = ""
-    clean_up: bool = True
 
 
 def kind_of(spec: HandlerSpec | None) -> ModelKind | None:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.context_internals import attempts_of, journal_of
-from wsaios.engines.invoke.durable.chains import current_chain
 from wsaios.kernel.chats.turns import CallState, ToolCall
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.functions.durable import StepRecord
@@ -102,8 +101,6 @@ class RememberedCall:
             raise
 
     async def _run(self, body: Callable[[], Awaitable[Any]]) -> Any:
-        # Number this asyncio task now. Otherwise its first step after a stop would pass for a clean-up.
-        current_chain()
         ask = self._journal.connection.until_answered
         if not await ask(self._beginning()):
             await asyncio.sleep(self._time_to_cancel_s())

@@ -135,7 +135,6 @@ class CopyWorker:
             resources=spec.resources,
             release=__version__,
             started_s=time.time(),
-            cleans_up=True,
             app=self._setup.application.name,
             triggers=triggers,
             shares_limits=True,

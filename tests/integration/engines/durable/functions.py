@@ -51,7 +51,7 @@ async def book(log: str, wait: str, context: Context):
         try:
             await context.call("paid", "absent")
         finally:
-            await context.step("free", effect, log, f"freed {context.cancelled} {context.task_id}")
+            await context.step("free", effect, log, "a stopped call has begun a step")
 
 
 async def undo(log: str):

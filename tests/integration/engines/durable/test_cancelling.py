@@ -1,113 +1,110 @@
-"""The clean-up of a cancelled function, and a function that waits in memory for a child."""
+"""A stopped call begins no step, and a function waits in memory for a child."""
 
 import asyncio
+import threading
+from contextlib import suppress
 
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, in_group, record_of
+from tests.integration.engines.durable.helpers import assert_nothing_follows, has_step, in_group
 from wsaios import Context, errors
+from wsaios.engines.invoke.warned import WARNED
 from wsaios.engines.local.coroutine_lane import CoroutineLane
 
 
-@pytest.mark.parametrize("where", ["row", "at_most_once", "child"])
-async def test_cancelling_a_function_that_waits_in_memory_runs_its_clean_up_once(scheduler, where):
-    done = []
-
-    @scheduler.handler(delivery="at_most_once" if where == "at_most_once" else "at_least_once")
-    async def book(seat: str, context: Context):
-        await context.step("hold", done.append, "held")
-        try:
-            await (context.wait_for("paid") if where == "at_most_once" else context.call("paid", "absent"))
-        except asyncio.CancelledError:
-            if context.cancelled:
-                done.append(context.task_id)
-            await asyncio.gather(context.step("free", done.append, f"freed {seat}"))
-            raise
-
-    if where == "row":
-        [task] = await scheduler.submit_many("book", [{"seat": "7A"}])
-    else:
-        task = await scheduler.submit("book", {"seat": "7A"})
-    await has_step(task, "paid", "waiting")
-    assert done == ["held"]
-    assert (await task.cancel(), (await task.status()).state) == ("cancelled", "cancelled")
-    await has_step(task, "free")
-    assert done == ["held", task.id, "freed 7A"]
+async def in_finally(context, ran):
+    try:
+        await context.wait_for("paid")
+    finally:
+        await context.step("free", ran.append, "free")
 
 
-@pytest.mark.parametrize("together", [asyncio.gather, in_group])
-async def test_each_chain_of_a_cancelled_function_finishes_its_clean_up(scheduler, together):
-    freed = []
-
-    @scheduler.handler(delivery="at_most_once")
-    async def book(context: Context):
-        async def seat(name, steps):
-            try:
-                await context.wait_for(name)
-            finally:
-                for number in range(steps):
-                    await context.step(f"free {name}{number}", freed.append, f"{name}{number}")
-
-        await together(seat("a", 0), seat("b", 1), seat("c", 3))
-
-    task = await scheduler.submit("book")
-    await has_step(task, "c", "waiting")
-    await task.cancel()
-    await has_step(task, "free b0")
-    await has_step(task, "free c2")
-    assert sorted(freed) == ["b0", "c0", "c1", "c2"]
-    assert [step.name for step in await task.steps() if step.state == "failed"] == []
+def in_regular_except(context, ran):
+    try:
+        context.blocking.wait_for("paid")
+    except asyncio.CancelledError:
+        if context.cancelled:
+            context.blocking.step("free", ran.append, "free")
+        raise
 
 
-@pytest.mark.parametrize("from_step, effects", [("hold", ["hold", "ship"]), ("free", ["ship"])])
-async def test_a_replay_after_a_clean_up_must_say_where_to_begin(scheduler, from_step, effects):
-    done = []
-
-    @scheduler.handler(delivery="at_most_once")
-    async def book(context: Context):
-        await context.step("hold", done.append, "hold")
-        try:
-            await context.wait_for("paid")
-        except asyncio.CancelledError:
-            await context.step("free", done.append, "free")
-            raise
-        await context.step("ship", done.append, "ship")
-
-    task = await scheduler.submit("book")
-    await has_step(task, "paid", "waiting")
-    await task.cancel()
-    await has_step(task, "free")
-    await scheduler.replay(task.id)
-    with pytest.raises(errors.TaskFailed, match="its clean-up ran the step 'free'"):
-        await task.result(LIMIT_S)
-    await scheduler.replay(task.id, from_step=from_step)
-    await task.signal("paid")
-    await task.result(LIMIT_S)
-    assert done == ["hold", "free", *effects]
+async def shielded(context, ran):
+    try:
+        await context.wait_for("paid")
+    finally:
+        await asyncio.shield(context.step("free", ran.append, "free"))
 
 
-async def test_a_function_that_swallows_its_cancellation_runs_no_further_step(scheduler):
+async def after_swallowing(context, ran):
+    with suppress(asyncio.CancelledError):
+        await context.wait_for("paid")
+    await context.step("free", ran.append, "free")
+
+
+@pytest.mark.parametrize(
+    "body, is_logged", [(in_finally, True), (in_regular_except, True), (shielded, True), (after_swallowing, False)]
+)
+async def test_a_cancelled_call_begins_no_step(scheduler, caplog, body, is_logged):
     ran = []
+    WARNED.clear()
 
-    @scheduler.handler(delivery="at_most_once")
-    async def stubborn(context: Context):
-        try:
-            await context.wait_for("go")
-        except asyncio.CancelledError:
-            with pytest.raises(errors.InvalidInput):
-                await context.sleep("rest", 1)
-        await context.step("ship", ran.append, "shipped")
+    def book(context: Context):
+        return body(context, ran)
 
-    task = await scheduler.submit("stubborn")
-    await has_step(task, "go", "waiting")
+    scheduler.add_handler("book", book, delivery="at_most_once")
+    task = await scheduler.submit("book", order_key="seat")
+    await has_step(task, "paid", "waiting")
     await task.cancel()
-    assert (await record_of(task)).kind == "not_run"
+    await assert_nothing_follows(scheduler, task)
     assert ran == []
-    assert "cannot use context.sleep" in (await task.steps())[-1].error
+    assert ("store it beforehand with context.on_cancel" in caplog.text) == is_logged
 
 
-async def test_a_pause_runs_no_step_of_a_clean_up(scheduler):
+async def test_a_regular_function_that_is_cancelled_between_two_steps_does_not_begin_the_second(scheduler, caplog):
+    charges = []
+
+    @scheduler.handler()
+    def order(context: Context):
+        context.blocking.step("check", int)
+        while not context.cancelled:
+            threading.Event().wait(0.01)
+        context.blocking.step("charge", charges.append, 400)
+
+    task = await scheduler.submit("order", order_key="seat")
+    await has_step(task, "check")
+    await task.cancel()
+    await assert_nothing_follows(scheduler, task)
+    assert charges == []
+    assert "on_cancel" not in caplog.text
+
+
+async def test_only_the_steps_inside_running_ones_begin_after_the_function_has_failed(scheduler):
+    ran = []
+    failed = asyncio.Event()
+
+    @scheduler.handler(max_attempts=1)
+    async def order(context: Context):
+        async def pack():
+            await failed.wait()
+            await context.step("weigh", ran.append, "weigh")
+
+        async def fail():
+            asyncio.get_running_loop().call_later(0.2, failed.set)
+            raise LookupError
+
+        async def branch():
+            await context.step("pack", pack)
+            await context.step("ship", ran.append, "ship")
+
+        await asyncio.gather(branch(), context.step("pay", fail))
+
+    with pytest.raises(errors.TaskFailed):
+        await (await scheduler.submit("order")).result(LIMIT_S)
+    assert ran == ["weigh"]
+
+
+async def test_a_paused_call_begins_no_step(scheduler):
     ran, began, ended = [], asyncio.Event(), asyncio.Event()
 
     @scheduler.handler()
@@ -187,7 +184,7 @@ async def test_why_says_that_nobody_offers_the_handler_of_a_child(scheduler):
     assert "no handler 'misspelt' is registered" in (await task.why()).detail
 
 
-async def test_tasks_that_were_created_just_before_a_cancellation_are_no_clean_up(scheduler, monkeypatch):
+async def test_tasks_that_were_created_just_before_a_cancellation_begin_no_step(scheduler, monkeypatch):
     ran = []
     cancel = CoroutineLane.cancel
     held_back = asyncio.Queue()
@@ -205,23 +202,3 @@ async def test_tasks_that_were_created_just_before_a_cancellation_are_no_clean_u
     await task.cancel()
     await assert_nothing_follows(scheduler, task)
     assert not ran
-
-
-async def test_a_shielded_clean_up_runs_after_a_cancellation_outside_any_step(scheduler):
-    ran = []
-    is_held = asyncio.Event()
-
-    @scheduler.handler()
-    async def book(context: Context):
-        try:
-            await context.step("hold", int)
-            is_held.set()
-            await asyncio.Event().wait()
-        finally:
-            await asyncio.shield(context.step("free", ran.append, "freed"))
-
-    task = await scheduler.submit("book", order_key="seat")
-    await is_held.wait()
-    await task.cancel()
-    await assert_nothing_follows(scheduler, task)
-    assert ran == ["freed"]

@@ -230,7 +230,7 @@ async def test_a_function_that_is_suspended_for_a_model_keeps_its_key(url, monke
 async def test_a_key_is_kept_across_a_restart_until_its_task_is_cancelled(url, while_stopped):
     app = App(url, grace_s=3600)
 
-    @app.scheduler.handler(clean_up=False)
+    @app.scheduler.handler()
     async def parent(context: Context):
         await context.call("ask", "model/chat", PROMPT, delay_s=3600)
 

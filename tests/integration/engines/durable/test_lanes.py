@@ -42,25 +42,25 @@ async def check_refund(scheduler, log, **options):
     assert (status.attempt, status.usage.cost) == (2, 0.75)
 
 
-async def check_clean_up(scheduler, log, wait):
+async def check_undo(scheduler, log, wait):
     task = await scheduler.submit("book", {"log": str(log), "wait": wait}, concurrency_key=str(log))
     await has_step(task, "paid", "waiting")
     # Nothing shows that a call has been parked, which takes a tenth of a second.
     await (suspended(task) if wait == "event" else asyncio.sleep(2))
     await task.cancel()
     await has_step(task, "undo")
-    assert log.read_text().splitlines() == (["undone"] if wait == "event" else [f"freed True {task.id}", "undone"])
+    assert log.read_text().splitlines() == ["undone"]
 
 
-async def check_clean_ups(scheduler, folder):
-    await asyncio.gather(*(check_clean_up(scheduler, folder / wait, wait) for wait in ("event", "child")))
+async def check_undos(scheduler, folder):
+    await asyncio.gather(*(check_undo(scheduler, folder / wait, wait) for wait in ("event", "child")))
 
 
 async def test_a_function_and_its_children_share_a_process_lane_with_one_slot(tmp_path):
     scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"process": LaneSpec("process", 1, "process")})
     async with functions.register(scheduler, lane="process"):
         await check_refund(scheduler, tmp_path / "log", tenant="acme")
-        await check_clean_ups(scheduler, tmp_path)
+        await check_undos(scheduler, tmp_path)
 
 
 async def test_a_function_and_its_children_share_a_celery_worker_with_one_slot(tmp_path):
@@ -71,7 +71,7 @@ async def test_a_function_and_its_children_share_a_celery_worker_with_one_slot(t
         cluster.worker("--app", "functions:app", "--slots", 1)
         async with cluster.scheduler() as scheduler:
             await check_refund(scheduler, tmp_path / "log", tenant="acme")
-            await check_clean_ups(scheduler, tmp_path)
+            await check_undos(scheduler, tmp_path)
 
 
 def test_an_approval_through_the_service_and_the_command(tmp_path, caplog):

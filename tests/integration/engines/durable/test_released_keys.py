@@ -60,7 +60,7 @@ async def test_a_key_is_kept_during_a_backoff_only_after_stored_steps(scheduler,
     def write():
         raise ConnectionError("the database is away")
 
-    @scheduler.handler(keep_slot=keep_slot, backoff_initial_s=3600, backoff_max_s=3600, clean_up=False)
+    @scheduler.handler(keep_slot=keep_slot, backoff_initial_s=3600, backoff_max_s=3600)
     async def reply(context: Context):
         if has_result:
             await context.step("read", list)

@@ -125,22 +125,6 @@ tests:
           - exp_labels: { job: w, severity: warning }
             exp_annotations:
               summary: Spent quotas hold 5 tasks. `wsaios doctor` names the tenants, and says when their quotas reset.
-  # One clean-up fails in the first hour, and another on the next day. The other kind leaves the list early.
-  - interval: 1m
-    input_series:
-      - { series: 'wsaios_unfinished_clean_ups{job="w", kind="failed"}', values: 0x9 1x1589 2x20 }
-      - { series: 'wsaios_unfinished_clean_up_timestamp_seconds{job="w", kind="failed"}', values: 0x9 600x1589 96000x20 }
-      - { series: 'wsaios_unfinished_clean_ups{job="w", kind="not_run"}', values: 1x9 0x1610 }
-      - { series: 'wsaios_unfinished_clean_up_timestamp_seconds{job="w", kind="not_run"}', values: 1x9 0x1610 }
-    alert_rule_test:
-      - alertname: WsaiosCleanUpUnfinished
-        eval_time: 20m
-        exp_alerts: &failed_clean_up
-          - exp_labels: { job: w, kind: failed, severity: critical }
-            exp_annotations:
-              summary: The steps of a cancelled task may not have been undone (failed). Run `wsaios task clean-ups`.
-      - { alertname: WsaiosCleanUpUnfinished, eval_time: 25h, exp_alerts: [] }
-      - { alertname: WsaiosCleanUpUnfinished, eval_time: 1610m, exp_alerts: *failed_clean_up }
   # A healthy service, with some bad requests, a takeover and a short peak, fires nothing at any time.
   - interval: 15s
     input_series:

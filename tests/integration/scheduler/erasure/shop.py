@@ -43,12 +43,10 @@ async def order(context: Context, text: str) -> str:
     return text
 
 
-async def clean_up(context: Context, text: str) -> None:
-    try:
+async def reserve(context: Context, text: str) -> None:
+    async with context.on_cancel(f"release {text}", "fail", {"text": text}):
         await context.step("reserve", lambda: text)
         await asyncio.Event().wait()
-    finally:
-        await context.step(f"release {text}", lambda: fail(text))
 
 
 @step(approval=True, editable=["reason"])
@@ -74,7 +72,7 @@ class Silent:
 
 def build(url=None):
     scheduler = Scheduler(url, keep_requests=True, grace_s=0)
-    for handler in (echo, hold, order, clean_up, support, score):
+    for handler in (echo, hold, order, reserve, support, score):
         scheduler.add_handler(handler.__name__, handler)
     scheduler.add_handler("fail", fail, max_attempts=1)
     price = {"input": 1000, "output": 1000}
@@ -106,10 +104,10 @@ async def add_tasks(client, tenant, word):
     waiting = await client.submit("order", text, tenant=tenant, order_key=word, max_cost=100)
     await open_wait(waiting)
     await waiting.signal("unawaited", word)
-    cancelled = await client.submit("clean_up", text, tenant=tenant)
+    cancelled = await client.submit("reserve", text, tenant=tenant)
     await eventually(cancelled.steps)
     await client.cancel(cancelled.id, reason=word)
-    await eventually(client.unfinished_clean_ups, lambda unfinished: cancelled.id in str(unfinished))
+    await eventually(cancelled.steps, lambda steps: steps[0].state == "failed")
     await eventually(failed.status, lambda status: status.state == "failed")
     await eventually(held.status, lambda status: status.state == "running")
 

@@ -1,4 +1,4 @@
-"""Stopping an agent that has nothing to undo leaves no record of a clean-up, wherever it is."""
+"""Stopping an agent that has nothing to undo frees its order key and logs no error, wherever it is."""
 
 import asyncio
 import threading
@@ -66,7 +66,7 @@ def pydantic_agent(stop):
 
 @pytest.mark.parametrize("agent", [own_agent, regular_agent, pydantic_agent])
 @pytest.mark.parametrize("place", ["model", "tool", "approval"])
-async def test_a_stop_leaves_no_record(scheduler, service, agent, place):
+async def test_a_stop_logs_no_error(scheduler, caplog, service, agent, place):
     stop = Stop(place)
 
     def script(_request):
@@ -82,6 +82,7 @@ async def test_a_stop_leaves_no_record(scheduler, service, agent, place):
     finally:
         stop.released.set()
     await assert_nothing_follows(scheduler, task)
+    assert "on_cancel" not in caplog.text
 
 
 async def suspended_for_event(task):

@@ -13,7 +13,6 @@ import pydantic
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
-from tests.integration.engines.durable.helpers import has_step
 from tests.integration.sdk.agents.helpers import (
     approvals_of,
     ask,
@@ -350,30 +349,6 @@ async def test_a_task_is_suspended_for_an_approval_inside_another_tool(scheduler
 
     assert await task.result(LIMIT_S) == "refunded"
     assert (effects, len(service.requests)) == (["A1"], 1)
-
-
-async def test_a_regular_handler_cleans_up_with_marked_tools(scheduler):
-    @step
-    def note(what: str) -> None:
-        effects.append(what)
-
-    def handler(context: Context):
-        with durable(context):
-            note("held")
-            try:
-                context.blocking.call("paid", "absent")
-            except asyncio.CancelledError:
-                if context.cancelled:
-                    note("freed")
-                    note("told")
-                    context.blocking.step("done", bool)
-                raise
-
-    task = await start(scheduler, handler)
-    await has_step(task, "paid", "waiting")
-    await task.cancel()
-    await has_step(task, "done")
-    assert effects == ["held", "freed", "told"]
 
 
 class Stock(pydantic.BaseModel):

@@ -77,7 +77,6 @@ def test_the_seat_is_freed_in_every_situation(site, is_remote):
 
     assert len(bookings.tasks) == 19
     bookings.assert_freed(bookings.tasks)
-    assert not site.client.unfinished_clean_ups()
 
 
 def test_the_next_leader_waits_for_a_step_that_has_outlived_the_last_one(sqlite_site):

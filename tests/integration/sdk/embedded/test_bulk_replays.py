@@ -67,7 +67,7 @@ async def test_a_function_whose_child_was_lost_is_replayed_only_by_its_id(url, w
         if len(paid) == 1:
             await asyncio.Future()
 
-    @scheduler.handler(clean_up=False)
+    @scheduler.handler()
     async def order(context: Context, way: str):
         if way == "nested":
             await context.call("order", "order", {"way": "call"})

@@ -15,7 +15,7 @@ async def look_up(text: str):
     return text
 
 
-@scheduler.handler(clean_up=False)
+@scheduler.handler()
 async def agent(context: Context, waits: bool):
     await context.step("load", lambda: "PRIVATE-step")
     await context.call("child", "look_up", {"text": "PRIVATE-child"})

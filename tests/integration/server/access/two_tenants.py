@@ -98,12 +98,8 @@ async def _add_tasks(tenant):
     async def both_wait():
         return len((await tenant.send("GET", "/api/v1/waits"))["items"]) == 2
 
-    async def clean_up_has_failed():
-        return (await tenant.send("GET", "/api/v1/clean-ups"))["items"]
-
     await eventually(both_wait)
     await user.cancel(cancelled)
-    await eventually(clean_up_has_failed)
     tenant.objects["task"] = [finished, failed, waiting, cancelled, paused]
 
 

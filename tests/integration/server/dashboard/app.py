@@ -68,11 +68,8 @@ async def release(name: str):
 @scheduler.handler(max_attempts=1)
 async def book(name: str, context):
     async with context.on_cancel("release", release, {"name": name}):
-        try:
-            await context.step("hold", CHARGES.append, name)
-            await asyncio.Event().wait()
-        finally:
-            await context.step("refund", int, "not a number")
+        await context.step("hold", CHARGES.append, name)
+        await asyncio.Event().wait()
 
 
 @scheduler.handler(lane="narrow")

@@ -142,28 +142,20 @@ def test_failed_tasks_are_listed_until_the_suggested_command_has_replayed_them(s
 
 
 @pytest.mark.parametrize("chinese", [False, True])
-def test_a_failed_clean_up_and_a_failed_undo_are_listed(served, page, chinese):
+def test_a_failed_undo_is_listed(served, page, chinese):
     key = served.new_key(unique(), "operator")
     http = served.client(key)
     booking = submit(http, "book", {"name": unique()})
     until(lambda: ok(http.get(f"/tasks/{booking}/steps"))["items"], lambda steps: len(steps) == 2)
     ok(http.post(f"/tasks/{booking}/cancel"))
     t = open_page(page, key, "#/", chinese=chinese)
-    failed = entry(page, "clean_up")
-    expect(failed).to_contain_text("book 有 1 次清理失败" if chinese else f"book has 1 clean-up that failed: {booking}")
-    assert ok(served.client(served.new_key(unique(), "viewer")).get("/clean-ups"))["items"] == []
     failed_undo = entry(page, "failed_tasks")
     _, *replay = shlex.split(failed_undo.locator("code").last.inner_text())
 
-    failed.get_by_role("link", name=t("Show")).click()
-    expect(page.locator("tbody a")).to_have_text([booking])
     page.goto("#/tasks")
-    states = [t("failed"), t("Undo"), t("cancelled"), t("The clean-up didn't finish")]
+    states = [t("failed"), t("Undo"), t("cancelled")]
     expect(page.locator("tbody .badge")).to_have_text(states)
     page.goto(f"#/tasks/{booking}")
-    expect(page.locator("main")).to_contain_text(
-        "清理时抛出异常或超时" if chinese else "its clean-up raised an exception"
-    )
     undo = page.locator('article[data-kind="undo"]')
     expect(undo).to_contain_text(t("Undo"))
     undo.locator(f'a[href="#/tasks/{replay[-1]}"]').click()

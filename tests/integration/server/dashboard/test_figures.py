@@ -297,7 +297,7 @@ def test_the_page_of_a_batch_that_someone_deletes_says_so(served, page, key):
     expect(page.locator("main > *")).to_have_text([re.compile("^This page cannot be shown")])
 
 
-def test_the_page_of_a_cancelled_task_shows_a_clean_up_that_fails_later(served, page, key):
+def test_the_page_of_a_cancelled_task_shows_an_undo_that_fails_later(served, page, key):
     http = served.client(key)
     task = submit(http, "book")
     until(lambda: ok(http.get("/waits", params={"task": task}))["items"])

@@ -20,7 +20,7 @@ def test_a_regular_function_whose_wait_ends_as_it_asks_to_be_suspended_is_not_su
     def ask(_attempts, request):
         if not isinstance(request, SuspendCall):
             return ended_wait
-        # A function that is cancelled meanwhile has skipped its clean-up, as in a suspension.
+        # A function that is cancelled meanwhile can't tell that from the suspension.
         call.cancelled = is_cancelled
         ended_wait.set_result(StepRecord("pause", "sleep", "succeeded"))
         return Future()

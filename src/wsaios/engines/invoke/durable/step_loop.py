@@ -81,7 +81,7 @@ def _submit[T](loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[T]]
 
 
 async def _while_handling[T](error: BaseException | None, work: Callable[[], Awaitable[T]]) -> T:
-    """Await `work` as if inside the caller's ``except`` block, which is how the journal recognizes a clean-up."""
+    """Await `work` as if inside the caller's ``except`` block, so that the journal sees which error it handles."""
     if error is None:
         return await work()
     traceback = error.__traceback__

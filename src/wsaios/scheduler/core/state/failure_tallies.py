@@ -73,10 +73,10 @@ def _keys_of(shard: Shard) -> list[_Key]:
 
 
 def _is_reported_elsewhere(outcome: Outcome, shard: Shard) -> bool:
-    """Return whether the failure goes to a batch, a run, a gateway's caller, a parent, a clean-up record or a goal."""
+    """Return whether the failure goes to a batch, a run, a gateway's caller, a parent or a goal."""
     body = outcome.body
     if shard.batch or body.step is not None or body.flags & Flag.TRANSIENT:
         return True
-    if body.durable is not None and (body.durable.parent or body.durable.cleans is not None):
+    if body.durable is not None and body.durable.parent:
         return True
     return body.lineage is not None and any(kind_of(parent) == "goal" for parent in body.lineage.above[-1:])

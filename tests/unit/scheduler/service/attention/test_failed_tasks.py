@@ -155,7 +155,7 @@ async def test_replaying_a_task_that_is_no_longer_counted_leaves_the_number_alon
     [
         ("flags", Flag.TRANSIENT, 0),
         ("durable", Durable(parent=1, step=step_key(1, 0, "ask")), 0),
-        ("durable", Durable(cleans=CleanUp(1, 0, 0, None)), 0),
+        ("durable", Durable(cleans=CleanUp(1, 0, 0, None)), 1),
         ("durable", Durable(), 1),
         ("lineage", Lineage(("goal_1",)), 0),
         ("lineage", Lineage(("goal_1", encode(1))), 1),

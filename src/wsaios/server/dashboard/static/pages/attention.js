@@ -4,7 +4,6 @@ import { h } from "../lib/dom.js";
 import { t } from "../lib/language.js";
 import { errorText, serverText } from "../lib/messages.js";
 import { card } from "../lib/widgets.js";
-import { CLEAN_UPS_PAGE } from "./clean_ups.js";
 import { workLink } from "./task_details.js";
 import { tasksInState } from "./tasks.js";
 
@@ -17,7 +16,7 @@ const marked = (words, pattern, show) =>
 function pageOf({ kind, subject }) {
   if (kind.startsWith("trigger_")) return `#/schedules?${new URLSearchParams({ name: subject })}`;
   if (kind === "failed_tasks") return `#/tasks?${new URLSearchParams({ state: "failed,lost", handler: subject })}`;
-  return { clean_up: CLEAN_UPS_PAGE, paused_tasks: tasksInState("paused"), paused_runs: "#/runs?state=paused" }[kind];
+  return { paused_tasks: tasksInState("paused"), paused_runs: "#/runs?state=paused" }[kind];
 }
 
 function entry(item) {

@@ -5,7 +5,7 @@ import { t } from "../lib/language.js";
 import { serverText } from "../lib/messages.js";
 import { cost } from "../lib/usage.js";
 import { valueView } from "../lib/values.js";
-import { badge, card, facts, link, note, table } from "../lib/widgets.js";
+import { badge, card, link, note, table } from "../lib/widgets.js";
 
 const SECTIONS = { task: "tasks", batch: "batches", run: "runs", goal: "goals" };
 const FORBIDDEN = Symbol("forbidden");
@@ -16,19 +16,6 @@ export const workLink = (id, label) => id && link(SECTIONS[id.split("_")[0]], id
 /** Return the answer of a request that needs the role submitter, or a mark that the cards understand. */
 export const ifAllowed = (answer) =>
   answer.catch((error) => (error.status === 403 ? FORBIDDEN : Promise.reject(error)));
-
-/** Say why the steps of a cancelled durable function may not have been undone. */
-export const cleanUpCard = (unfinished) =>
-  unfinished &&
-  card(
-    t("The clean-up didn't finish"),
-    facts(
-      [t("Details"), serverText(unfinished.reason)],
-      [t("Steps to check"), unfinished.steps.join(", ")],
-      [t("Clean-up task"), workLink(unfinished.clean_up_task)],
-    ),
-    note(t("Check the steps below, and undo by hand what is left.")),
-  );
 
 export function argumentsCard(answer) {
   if (answer === FORBIDDEN)

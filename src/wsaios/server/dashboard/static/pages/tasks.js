@@ -27,8 +27,7 @@ import {
 } from "../lib/widgets.js";
 import { hasParts } from "./batch/parts.js";
 import { chatLink } from "./chats.js";
-import { cleanUpList } from "./clean_ups.js";
-import { argumentsCard, cleanUpCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
+import { argumentsCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 import { replayButton, replayQuestion } from "./task_replay.js";
 import { liveText } from "./task_text.js";
 import { transcriptCard } from "./transcript/card.js";
@@ -59,18 +58,16 @@ function briefDetails({ failure, note, reason, cleans_up }) {
   return failureText(failure, { format }) || format(note ?? "") || serverText(reason, { format });
 }
 
-function stateCell({ state, is_step, cleans_up, unfinished_clean_up }) {
+function stateCell({ state, is_step, cleans_up }) {
   const tag = (words, tone) => h("span", { class: "badge", "data-state": tone }, words);
   return [
     badge(state),
     is_step && tag(t("Step"), "pending"),
     cleans_up && tag(t("Undo"), "cancelled"),
-    unfinished_clean_up && tag(t("The clean-up didn't finish"), "failed"),
   ];
 }
 
 export function taskList(page) {
-  if (page.query.get("clean_ups")) return cleanUpList(page);
   const filters = [
     ["state", t("State"), STATES],
     ["name", t("Name")],
@@ -207,7 +204,6 @@ export function taskPage({ root, id, signal }) {
     update(
       outcome,
       why && why.waits_for !== "event" && whyCard(why),
-      cleanUpCard(task.unfinished_clean_up),
       argumentsCard(asked.answer),
       succeeded && card(t("Result"), textBlock(task.result)),
       failureCard(task.failure),

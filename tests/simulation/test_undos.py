@@ -4,9 +4,9 @@ from collections import Counter
 
 import pytest
 
-from tests.simulation import clean_up_promise, undos
+from tests.simulation import undos
+from wsaios.engines.invoke.durable.call_status import CallStatus
 from wsaios.scheduler.core.durable import cancelled_functions
-from wsaios.scheduler.core.durable.unfinished import Unfinished
 
 pytestmark = pytest.mark.slow
 SEEDS = range(20)
@@ -17,6 +17,7 @@ def test_every_open_undo_of_a_cancelled_task_is_submitted_exactly_once():
     met = sum(map(undos.run, SEEDS), Counter())
     assert met.keys() >= {f"cancelled while {state.word}" for state in undos.STATES}
     assert met.keys() >= {"cancelled with a parent", "leader deaths", "worker deaths", "failed commits"}
+    assert met["steps tried after a stop"]
 
 
 def test_the_histories_notice_a_leader_that_forgets_cancellations(monkeypatch):
@@ -26,12 +27,7 @@ def test_the_histories_notice_a_leader_that_forgets_cancellations(monkeypatch):
 
 
 @pytest.mark.regression
-def test_every_clean_up_finishes_or_is_recorded():
-    met = sum(map(clean_up_promise.run, range(40)), Counter())
-    assert met.keys() >= {"recorded as not_run", "recorded as failed", "failed at its wait", "cleaned up"}
-
-
-def test_the_histories_notice_a_missing_record(monkeypatch):
-    monkeypatch.setattr(Unfinished, "record", lambda *_, **__: None)
-    with pytest.raises(AssertionError, match="silent"):
-        sum(map(clean_up_promise.run, SEEDS), Counter())
+def test_the_histories_notice_a_step_that_begins_after_its_call_was_stopped(monkeypatch):
+    monkeypatch.setattr(CallStatus, "is_stopped", False)
+    with pytest.raises(AssertionError, match="began after their calls were stopped"):
+        sum(map(undos.run, SEEDS), Counter())
