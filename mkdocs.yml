@@ -24,7 +24,7 @@ plugins:
       pipeline: []
 
 extra_css: [site.css]
-extra_javascript: [copy_commands.js, moved_sections.js, search_options.js]
+extra_javascript: [copy_commands.js, search_options.js]
 
 markdown_extensions:
   - toc: {permalink: true, toc_depth: 3}

@@ -13,11 +13,9 @@ from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 from pymdownx.slugs import slugify
 
-from tools.site_redirects import redirect_pages
-
 ROOT = Path(__file__).resolve().parent.parent
 _TOP_PAGES = ("README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
-_ASSETS = ("copy_commands.js", "moved_sections.js", "search_options.js", "site.css")
+_ASSETS = ("copy_commands.js", "search_options.js", "site.css")
 _KEYWORDS = {
     "docs/how-to/set-a-budget.md": ["budget"],
     "docs/how-to/retry-tasks.md": ["retry"],
@@ -39,16 +37,15 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Replace the files of docs/ with all our pages, what they link to, redirects, llms.txt and our assets."""
+    """Replace the files of docs/ with all our pages, what they link to, llms.txt and our assets."""
     pages = _pages()
     linked = {(page.parent / target).resolve() for page in pages for _, target in _LINK.findall(_read(page))}
     paths = sorted(path.relative_to(ROOT).as_posix() for path in {*pages, *linked} if path.is_file())
     ours = [File(path, str(ROOT), config.site_dir, use_directory_urls=False) for path in paths]
     theme = [file for file in files if file.src_dir != config.docs_dir]
     assets = [File.generated(config, name, content=_read(ROOT / "tools" / name)) for name in _ASSETS]
-    redirects = [File.generated(config, path, content=html) for path, html in redirect_pages()]
     index = File.generated(config, "llms.txt", content=_llms_txt(config))
-    return Files([*theme, *ours, *assets, *redirects, index])
+    return Files([*theme, *ours, *assets, index])
 
 
 def on_page_content(html: str, page: Page, **_: Any) -> str:

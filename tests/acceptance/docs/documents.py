@@ -15,7 +15,6 @@ GENERATED: Final = {"api.md", "cli.md", "configuration.md", "errors.md"}
 _FENCE: Final = re.compile(r"^```(.*)$")
 _HEADING: Final = re.compile(r"^(#{1,6}) (.+)$")
 _LINK: Final = re.compile(r"!?\[[^\]]*\]\(([^)\s]+)\)")
-_MOVED_SECTION: Final = re.compile(r'<a id="([^"]+)"></a>\[[^\]]*\]\(([^)\s]+)\)')
 _INLINE_CODE: Final = re.compile(r"`[^`]*`")
 
 
@@ -93,16 +92,7 @@ def links(document: Path) -> list[str]:
 
 def anchors(document: Path) -> set[str]:
     """Return what a link to this document may name after its #."""
-    return heading_anchors(document) | moved_sections(document).keys()
-
-
-def heading_anchors(document: Path) -> set[str]:
     return {anchor_of(text) for _, text in headings(document)}
-
-
-def moved_sections(document: Path) -> dict[str, str]:
-    """Return the anchor of each section that has left this document, with the link to its new place."""
-    return {anchor: link for line in _prose(document) for anchor, link in _MOVED_SECTION.findall(line)}
 
 
 def anchor_of(heading: str) -> str:

@@ -12,7 +12,6 @@ import pytest
 
 from tests.integration.server.dashboard.conftest import OFFLINE
 from tests.servers.postgres import lacking
-from tools.site_redirects import MOVED
 
 pytestmark = pytest.mark.slow
 FIRST_PAGES = {
@@ -67,25 +66,12 @@ def test_the_menu_shows_no_backticks(site):
     assert [title for title in titles if "`" in title] == []
 
 
-def test_the_search_puts_the_right_page_first_and_moved_pages_redirect(site, page):
+def test_the_search_puts_the_right_page_first(page):
     found = {}
     for word in FIRST_PAGES:
         page.goto(f"http://site.test/index.html?q={word}")
         found[word] = first_result(page)
-    page.goto("http://site.test/docs/how-to/run-copies.html", wait_until="commit")
-    page.wait_for_url("http://site.test/docs/how-to/run-workers.html")
     assert found == FIRST_PAGES
-    for old_path in MOVED:
-        redirect = (site / old_path).with_suffix(".html")
-        url = re.search(r'url=(.+)"', redirect.read_text(encoding="utf-8"))[1]
-        assert "<article" in (redirect.parent / url).read_text(encoding="utf-8"), old_path
-
-
-@pytest.mark.regression
-def test_an_old_link_to_a_moved_section_leads_to_its_new_page(page):
-    page.goto("http://site.test/docs/how-to/set-a-budget.html#accounts", wait_until="commit")
-    page.wait_for_url("http://site.test/docs/reference/costs.html#accounts")
-    assert page.locator(":target").inner_text().startswith("Accounts")
 
 
 @pytest.mark.regression
