@@ -15,7 +15,7 @@ from wsaios.system import files
 
 HELLO, REQUEST, DONE, CLOSING, WELCOME = 0, 1, 3, 5, 6
 SUBMIT = ["submit", "double", b'{"n":21}', {}, "token", False]
-RELEASED = "0.1.0+0.15.0"
+RELEASED = "0.1.0+0.16.0"
 KEY = "the-admin-key-of-the-tests-0123456789"
 
 

@@ -267,8 +267,6 @@ class WorkerProgram:
             options.labels,
             options.resources,
             release=__version__,
-            embeds_labels=True,
-            takes_examples=True,
             started_s=self._started_s,
             config_version=self._config.version,
             config_error=self._config.error,

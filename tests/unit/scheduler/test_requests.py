@@ -11,9 +11,8 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.reports.views import Transition
 from wsaios.kernel.tasks.task import Batch
-from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible
 from wsaios.scheduler.api.dispatcher import Dispatcher
-from wsaios.scheduler.api.messages import PROTOCOL, Drop, FromClient, RequestFrame, answer_type, encode_request
+from wsaios.scheduler.api.messages import Drop, FromClient, RequestFrame, answer_type, encode_request
 from wsaios.scheduler.requests import (
     ActOn,
     AnsweredBy,
@@ -83,14 +82,6 @@ def test_a_number_that_no_id_has_is_refused_on_the_way_in(number: int) -> None:
 def test_only_a_replay_must_not_be_asked_twice() -> None:
     assert all(ask.may_resend() for ask in (StatusOf(1), ResultOf(1), ActOn("cancel", Scope("all"), "")))
     assert not ActOn("replay", Scope("all"), "").may_resend()
-
-
-def test_compatibility_depends_on_the_protocol_and_not_on_the_package_version() -> None:
-    assert is_compatible(PROTOCOL, HANDSHAKE_VERSION)
-    assert is_compatible(PROTOCOL, "0.1.0+9.9.9")
-    assert not is_compatible(PROTOCOL, "0.10.0")
-    assert not is_compatible(PROTOCOL + 1, HANDSHAKE_VERSION)
-    assert not is_compatible(PROTOCOL, "")
 
 
 @pytest.mark.parametrize("wrapped", [False, True])

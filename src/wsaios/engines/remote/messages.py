@@ -53,8 +53,6 @@ class Registration(msgspec.Struct, frozen=True):
         app: The ``MODULE:SCHEDULER`` that its handlers come from, if any.
         triggers: The names of the triggers which that application declares.
         shares_limits: The limits of its handlers apply to all workers together, not to each.
-        embeds_labels, takes_examples: Nothing here reads them, but a scheduler of release 0.15.0 withholds
-            work from a worker that does not set them.
     """
 
     slots: Annotated[int, msgspec.Meta(ge=1)]
@@ -69,8 +67,6 @@ class Registration(msgspec.Struct, frozen=True):
     app: str = ""
     triggers: tuple[str, ...] = ()
     shares_limits: bool = False
-    embeds_labels: bool = False
-    takes_examples: bool = False
 
 
 class Load(msgspec.Struct, frozen=True):

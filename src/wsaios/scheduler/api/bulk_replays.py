@@ -12,9 +12,8 @@ async def replay_many(
     send: Callable[[ActOn], Awaitable[Any]], scope: Scope, reason: str = "", only: OnlyState | None = None
 ) -> Replayed:
     """Replay the tasks of a scope, or `only` those in one state."""
-    answer = await send(ActOn("replay", scope, reason, only=only, counts_lost=True))
-    # A leader of release 0.15.0 answers with the count alone.
-    return answer if isinstance(answer, Replayed) else Replayed(int(answer))
+    replayed: Replayed = await send(ActOn("replay", scope, reason, only=only, counts_lost=True))
+    return replayed
 
 
 def lost_note(count: int) -> str:

@@ -1,23 +1,17 @@
 """Version compatibility between a client and a scheduler.
 
-A handshake carries `PROTOCOL` and `HANDSHAKE_VERSION`. Neither check depends on the package's version, so a change that
-breaks older peers must raise `PROTOCOL`.
+A handshake carries `PROTOCOL` and `HANDSHAKE_VERSION`. Only the protocol is compared, so a change that breaks the last
+release must raise `PROTOCOL`.
 """
 
 from typing import Any, Final
 
 from wsaios.kernel.errors import WrongVersion
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.api.messages import PROTOCOL
 from wsaios.scheduler.requests import Request
 
 HANDSHAKE_VERSION: Final = f"0.1.0+{__version__}"
-"""All releases refuse a version that does not start with 0.1. The part after the + is for messages."""
-
-
-def is_compatible(protocol: int, version: str) -> bool:
-    """Return whether a peer that sent these values in its handshake speaks this protocol."""
-    return protocol == PROTOCOL and version.startswith("0.1.")
+"""Release 0.16.0 refuses a version that does not start with 0.1. The part after the + is for messages."""
 
 
 def check_known(request: Request[Any], refusal: str) -> None:

@@ -24,10 +24,10 @@ from wsaios.kernel.tasks.task import Batch, BatchState
 from wsaios.kernel.version import __version__
 from wsaios.scheduler import requests
 from wsaios.scheduler.api import http_frames
-from wsaios.scheduler.api.compatibility import is_compatible, package_version
+from wsaios.scheduler.api.compatibility import package_version
 from wsaios.scheduler.api.errors import encode_error
 from wsaios.scheduler.api.http_frames import IDLE_S, MEDIA_TYPE, framed, frames_in
-from wsaios.scheduler.api.messages import Closing, Done, Failed
+from wsaios.scheduler.api.messages import PROTOCOL, Closing, Done, Failed
 from wsaios.server.access.admission import json_object
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import bodies
@@ -63,7 +63,7 @@ routes: Final = Routes("client", prefix="", render_error=_error_response)
 async def answer_client(call: Call) -> Response:
     """Answer one request. The guard requires the role that this request needs."""
     protocol, _, version = call.request.headers.get(http_frames.VERSION_HEADER, "").partition(" ")
-    if not (protocol.isdecimal() and is_compatible(int(protocol[:9]), version)):
+    if protocol != str(PROTOCOL):
         raise WrongVersion(__version__, package_version(version)[:40] or "of an unknown version")
     # Only a caller who may submit a batch needs a large body.
     limit_bytes = http_frames.MAX_BODY_BYTES if call.identity.role >= Role.SUBMITTER else bodies.LARGE_BODY_BYTES

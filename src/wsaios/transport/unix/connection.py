@@ -13,9 +13,10 @@ import msgspec
 
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, WrongVersion
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.api.compatibility import check_known, is_compatible, package_version
+from wsaios.scheduler.api.compatibility import check_known, package_version
 from wsaios.scheduler.api.errors import decode_error
 from wsaios.scheduler.api.messages import (
+    PROTOCOL,
     STOPPING,
     Closing,
     Done,
@@ -263,7 +264,7 @@ class Connection(asyncio.Protocol):
             self._welcome.set_exception(ConnectionRefusedError(STOPPING))
         elif isinstance(greeting, Closing):
             self._welcome.set_exception(LedgerUnavailable(self._ledger, f"the scheduler refused: {greeting.reason}"))
-        elif not is_compatible(greeting.protocol, greeting.version):
+        elif greeting.protocol != PROTOCOL:
             self._welcome.set_exception(WrongVersion(package_version(greeting.version), __version__))
         else:
             self.problem = greeting.problem

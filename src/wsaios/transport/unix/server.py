@@ -8,7 +8,7 @@ from typing import Final
 from wsaios.kernel.errors import LedgerUnavailable, WrongVersion
 from wsaios.kernel.ports.log import Log
 from wsaios.kernel.version import __version__
-from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, is_compatible, package_version
+from wsaios.scheduler.api.compatibility import HANDSHAKE_VERSION, package_version
 from wsaios.scheduler.api.dispatcher import Dispatcher
 from wsaios.scheduler.api.messages import PROTOCOL, STOPPING, Hello, Welcome, WelcomeWithProblem
 from wsaios.scheduler.service.service import Service
@@ -75,7 +75,7 @@ class SocketServer:
         await asyncio.gather(*(session.shut_down(STOPPING, _CLOSE_TIMEOUT_S) for session in list(self._host.sessions)))
 
     def _admit(self, hello: Hello) -> Welcome:
-        if not is_compatible(hello.protocol, hello.version):
+        if hello.protocol != PROTOCOL:
             raise WrongVersion(__version__, package_version(hello.version))
         if hello.ledger != self._identity:
             reason = "its scheduler still uses another file that had this name before; restart that scheduler"

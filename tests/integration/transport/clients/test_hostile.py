@@ -161,7 +161,7 @@ def test_a_client_that_comes_back_ends_its_old_connection(place: Path, served: C
         assert new.hear()[:2] == [DONE, 1]
 
 
-@pytest.mark.parametrize("protocol, version", [(PROTOCOL + 1, "0.1.0"), (PROTOCOL, "0.2.0"), (0, "0.0.9"), (99, "9.0")])
+@pytest.mark.parametrize("protocol, version", [(PROTOCOL + 1, "0.1.0"), (0, "0.0.9"), (99, "9.0")])
 def test_another_version_is_refused_with_both_named(place: Path, served: Client, protocol: int, version: str) -> None:
     with RawClient(place) as raw_client:
         raw_client.say(hello(place, protocol=protocol, version=version))

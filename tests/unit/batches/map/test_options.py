@@ -59,7 +59,7 @@ def test_the_typed_options_are_those_that_are_declared():
 
 def test_every_flag_of_batch_run_reaches_the_request_or_the_command():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
-    assert set(RunFlags.__struct_fields__) - fields == {"prompt_file", "labels_file", "max_tokens", "as_json"}
+    assert set(RunFlags.__struct_fields__) - fields == {"prompt_file", "labels_file", "as_json"}
 
 
 def test_python_values_keep_their_types():
