@@ -117,6 +117,7 @@ FILES = {
     "rows.json": json.dumps(ROWS).encode(),
     "rows.csv": CSV.encode(),
     "survey.csv": b"id,text\na,one\nb,\nc,three\n",
+    "appended.csv": b"id,text\na,one\nid,text\nb,two\n",
     "rows.txt": b"one\ntwo\n",
     "rows.xlsx": workbook("first", "second"),
     "german.csv": "Bericht\nid;text;n\na;Grüße;1\nb;zwei;2,5\n".encode("cp1252"),
@@ -161,7 +162,7 @@ COMMANDS = {
     "prompt, output": f"rows.jsonl {ASK} --keep-columns --keep-failed --fresh --quiet --grace 1",
     "prompt, limits": f"rows.jsonl {ASK} --running 2 --rate 900/s --learn --rpm 90000 --tpm 9000000",
     "prompt, caps": f"rows.jsonl {ASK} --price 1,2 --max-cost 5 --token-budget 100000",
-    "prompt, max tokens": f"rows.jsonl {ASK} --max-tokens 100000",
+    "prompt, token budget": f"rows.jsonl {ASK} --token-budget 100000",
     "prompt, timeouts": f"rows.jsonl {ASK} --request-timeout 50 --outage-timeout 60 --resume",
     "prompt, keep going": f"rows.jsonl {ASK} --keep-going --cache --config wsaios.toml",
     "prompt, provider batch": f"rows.jsonl {ASK} --provider-batch --finish-within 8h --no-wait",
@@ -207,6 +208,14 @@ COMMANDS = {
     "blank rows skipped": f"survey.csv {ASK} --skip blank",
     "named column": f"survey.csv {ASK} --include blank --keep-columns --into topic",
     "earlier batches deleted": f"survey.csv {ASK} --include blank --delete-earlier",
+    "blank rows left empty": f"survey.csv {ASK}",
+    "repeated header": f"appended.csv {ASK}",
+    "repeated header included": f"appended.csv {ASK} --include headers",
+    "all sheets": f"rows.xlsx {ASK} --sheet '*'",
+    "literal braces": f"rows.jsonl {ASK} --system 'Keep {{id}}.' --literal-braces",
+    "split, first answer": f"long.jsonl {ASK} --split 120 --labels-file labels.txt --conflicts first",
+    "failures allowed": f"rows.jsonl {ASK} --max-failed 1",
+    "then the same model": f"rows.jsonl {ASK} --then model/big --then-prompt '{{result}} {{id}}'",
 }
 """The arguments of ``wsaios batch run``."""
 
@@ -225,6 +234,7 @@ REQUESTS = {
         *("labels", "labels, file", "labels, system", "sample", "sample, expect"),
         *("several labels", "documents", "documents, scans", "fields", "examples"),
         *("split", "split, labels", "split, fields", "split, embeddings", "split at", "blank rows skipped"),
+        *("blank rows left empty", "repeated header", "all sheets", "literal braces", "then the same model"),
     )
 }
 """The commands whose requests are recorded too."""
@@ -265,6 +275,9 @@ CALLS = {
     "split at": (LONG, SAY | {"split": 120, "split_at": "Grüße"}),
     "blank rows skipped": ("survey.csv", SAY | {"skip": "blank"}),
     "rows with one blank column skipped": ("survey.csv", SAY | {"skip": "blank:text"}),
+    "all sheets": ("rows.xlsx", SAY | {"sheet": "*"}),
+    "literal braces": (ROWS, SAY | {"system": "Keep {id}.", "literal_braces": True}),
+    "split, first answer": (LONG, SAY | {"split": 120, "labels": LABELS, "conflicts": "first"}),
 }
 """The data and options of `wsaios.map`. `batch_keys.py` replaces the words for a frame, class or function."""
 

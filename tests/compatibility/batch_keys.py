@@ -12,9 +12,7 @@ import sys
 import tempfile
 from contextlib import chdir, closing, contextmanager
 from dataclasses import dataclass
-from importlib.util import find_spec
 from pathlib import Path
-from unittest import mock
 from unittest.mock import patch
 
 import apsw
@@ -118,9 +116,7 @@ def requests(ledger, name):
         models[f"model/{model.name}"] = [found[0]]
         return found
 
-    # Up to 0.5.0, the registry was a module of the SDK.
-    registry = "wsaios.registry.registry" if find_spec("wsaios.registry") else "wsaios.sdk.registry"
-    with mock.patch(f"{registry}.fingerprints_of", note):
+    with patch("wsaios.registry.registry.fingerprints_of", note):
         run(ledger, f"{cases.REQUESTS[name]} --cache")
     cached = select(ledger, "SELECT key FROM record WHERE collection = 'model_cache' ORDER BY key")
     found = {

@@ -29,6 +29,7 @@ WORKLOADS = {
     "service-": ("service_workload.py", [([], -signal.SIGKILL)]),
     "answers-": ("answers_workload.py", [([], -signal.SIGKILL)]),
     "accounts-": ("accounts_workload.py", [([], -signal.SIGKILL)]),
+    "chats-": ("chats_workload.py", [([], -signal.SIGKILL)]),
 }
 
 

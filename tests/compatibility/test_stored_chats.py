@@ -1,0 +1,63 @@
+"""A release's chats go on, and its undos run exactly when they should. See chats_workload.py."""
+
+import json
+
+import pytest
+
+from tests.compatibility.chats_workload import PNG, new_scheduler
+from tests.compatibility.stored import LEDGERS, SETTINGS, restore
+from tests.polling import TIMEOUT_S, eventually
+
+
+@pytest.fixture(params=sorted(LEDGERS.glob("*/chats-*.json")), ids=lambda path: f"{path.parent.name}-{path.stem}")
+def stored(request):
+    return request.param
+
+
+@pytest.fixture
+def ids(stored):
+    return json.loads(stored.read_text(encoding="utf-8"))
+
+
+@pytest.fixture
+def effects():
+    return []
+
+
+@pytest.fixture
+async def scheduler(stored, effects, request):
+    """A scheduler that has finished the undo which was running when the release died."""
+    async with new_scheduler(restore(stored, request), effects, SETTINGS, first_time=False) as running:
+        await eventually(lambda: running.tasks(["succeeded"], handler="free"))
+        assert effects == ["freed undo_running"]
+        effects.clear()
+        yield running
+
+
+async def test_a_chat_pays_the_edited_amount_and_keeps_its_file_and_calls(scheduler, ids, effects):
+    chat = scheduler.chat("support", "T-1", tenant="ann")
+    await scheduler.signal_task(ids["turn"], ids["approval"], {"approved": True, "arguments": {"amount": 40}})
+    history = json.loads(await (await chat.send("Thank you.")).result(TIMEOUT_S))
+    first, second, _ = await chat.turns()
+    assert (first.text, first.reply) == ("My lamp is broken.", "I can refund 400")
+    assert (second.text, second.reply) == ("Pay it back.", "40 is on its way")
+    assert await chat.read_file(first, *first.files) == PNG
+    assert [message["content"] for message in history if message["role"] == "tool"] == ["400", "40 is on its way"]
+    assert effects == ["refunded 40"]
+
+
+async def test_only_the_open_undo_of_a_cancelled_task_runs(scheduler, ids, effects):
+    await scheduler.signal_task(ids["to_pay"], "paid")
+    await scheduler.result(ids["to_pay"], timeout_s=TIMEOUT_S)
+    await scheduler.cancel(ids["to_cancel"])
+    await eventually(lambda: scheduler.tasks(["succeeded"], handler="free"), lambda undos: len(undos) == 2)
+    undone = [undo.cleans_up for undo in await scheduler.tasks(handler="free")]
+    assert sorted(undone) == sorted(ids[room] for room in ("to_cancel", "undo_failed", "undo_running"))
+    assert effects == ["freed to_cancel"]
+
+
+async def test_a_failed_undo_can_be_replayed(scheduler, effects):
+    (undo,) = await scheduler.tasks(["failed"], handler="free")
+    await scheduler.replay(undo.id)
+    await scheduler.result(undo.id, timeout_s=TIMEOUT_S)
+    assert effects == ["freed undo_failed"]
