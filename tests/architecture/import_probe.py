@@ -16,7 +16,7 @@ import threading
 from pathlib import Path
 
 FOREIGN = ("KMP_DUPLICATE_LIB_OK",)  # threadpoolctl sets it for the OpenMP of other libraries
-CODE = (".py", ".pyc", ".so", ".pth")
+CODE = (".py", ".pyi", ".pyc", ".so", ".pth")
 REFUSED = (
     "socket.",
     "sqlite3.",

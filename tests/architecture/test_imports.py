@@ -79,16 +79,16 @@ def test_the_probe_reports_what_a_module_does_on_import(tmp_path: Path, code: st
     assert any(told in what for _, what in findings), findings
 
 
-def test_importing_the_package_loads_only_four_standard_modules_and_what_they_import() -> None:
+def test_importing_the_package_loads_only_lazy_loader_and_a_few_standard_modules() -> None:
     """Any further module, whether ours, a library's or a standard one, would slow the start of every program."""
     code = """
-import concurrent.futures.thread, contextlib, importlib, typing
+import ast, concurrent.futures.thread, contextlib, importlib
 import sys
 before = set(sys.modules)
 import wsaios
 print(*sorted(set(sys.modules) - before))
 """
-    assert python(code).split() == ["wsaios"]
+    assert python(code).split() == ["lazy_loader", "wsaios"]
 
 
 def test_every_public_name_resolves_on_first_use() -> None:
