@@ -113,7 +113,7 @@ async def test_usage_in_late_records_and_in_notices_is_counted_once(url):
         plain = await scheduler.submit("plain")
         await plain.result()
     number = decode(task.id)
-    late = msgspec.msgpack.encode([Spend(calls=1, nanocost=BILLION), False, 0])
+    late = msgspec.msgpack.encode([[1, 0, 0, 0, BILLION, 0, 0, None], False, 0])
     notice = {"kind": "usage", "number": number, "spend": msgspec.to_builtins(Spend(calls=1, nanocost=2 * BILLION))}
     before_migration(
         url,

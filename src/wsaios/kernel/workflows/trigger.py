@@ -181,7 +181,7 @@ class TriggerState(msgspec.Struct, omit_defaults=True):
         outages: The missed times that no backfill has started, oldest first, if the job needs every time.
         backfills: The work of failed times, and that of dropped times' backfills, until work for that time succeeds.
         succeeded: The periods whose scheduled times have all succeeded. The one that grew last comes last.
-        latest_us: The latest time that any firing was for; 0 if release 0.13.0 or an earlier one stored the state.
+        latest_us: The latest time that any firing was for.
         stopped: Its application no longer declares it. It is then `paused` too.
         stays_paused: It was already paused when it was stopped.
     """

@@ -34,11 +34,10 @@ def write_job(answer):
     Path("changed_job.py").write_text(f"def ask(word): return {answer!r}")
 
 
-async def as_an_earlier_release(recorded):
-    """Leave the records that 0.3.0 has for a model's files, or none, as for a function's files or from 0.2.0."""
+async def forget_written_files():
     async with AsyncClient(LEDGER) as client:
         keys = [each.key for each in await client.asked(ScanRecords(WRITTEN_FILES, "", "", 100, descending=False))]
-        changes = [RecordChange(WRITTEN_FILES, key, b"1" if recorded and "/" not in key else None) for key in keys]
+        changes = [RecordChange(WRITTEN_FILES, key, None) for key in keys]
         await client.asked(PutRecords(changes))
 
 
@@ -141,10 +140,9 @@ async def test_overwrite_runs_an_edited_function_again_and_only_once():
     assert results() == ["new"] * 3
 
 
-@pytest.mark.parametrize("recorded", [True, False])
-async def test_a_file_without_a_record_of_its_writer_is_replaced_only_with_overwrite(recorded):
+async def test_a_file_without_a_record_of_its_writer_is_replaced_only_with_overwrite():
     await run(limit=2)
-    await as_an_earlier_release(recorded)
+    await forget_written_files()
     with pytest.raises(InvalidInput, match="may have been edited"):
         await run("{word}?")
     await run("{word}?", overwrite=True)

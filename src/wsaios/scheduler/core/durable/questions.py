@@ -24,7 +24,7 @@ class OpenWait(msgspec.Struct):
     show: msgspec.Raw
     since: datetime
     timeout_at: datetime | None
-    step: str = ""
+    step: str
     needs_key: bool = False
 
 

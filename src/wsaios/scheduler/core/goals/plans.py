@@ -1,6 +1,6 @@
 """Plans: the cycles in progress. A plan runs its actions in sequence, or one workflow."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from itertools import pairwise
 from typing import Any, Final, Protocol
@@ -9,7 +9,6 @@ import msgspec
 
 from wsaios.definitions.triggers.targets import check_run
 from wsaios.kernel.costs.accounts import NO_LINEAGE, Lineage
-from wsaios.kernel.costs.usage import Spend
 from wsaios.kernel.errors import WsaiosError
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.feedback import CYCLE_IDS, CycleRef
@@ -72,12 +71,6 @@ class GoalPlan(msgspec.Struct):
         return NO_LINEAGE.below(self.goal, capped=True).below(self.account, capped=False)
 
 
-def actions_in(facts: Iterable[tuple[str, str, Any]]) -> dict[int, Lineage]:
-    """Return the lineage of each task that a stored plan waits for."""
-    plans = [msgspec.convert(value, GoalPlan) for component, _, value in facts if component == _PLAN]
-    return {plan.task: plan.lineage for plan in plans if plan.task}
-
-
 def index_record(goal: str, cycle: Cycle, work_id: str) -> RecordChange:
     """Return the record by which feedback for a task or run finds its cycle."""
     return RecordChange(CYCLE_IDS, work_id, msgspec.json.encode(CycleRef(goal, cycle.number)))
@@ -88,9 +81,6 @@ class PlanListener(Protocol):
 
     def work_ended(self, goal: str) -> None:
         """Note that a goal's plan has no work left."""
-
-    def charge(self, account: str, spend: Spend) -> None:
-        """Add usage that no account has counted to a goal or to one of its cycles."""
 
 
 class Plans:
@@ -220,14 +210,9 @@ class Plans:
 
     def _add_run_time(self, plan: GoalPlan, outcome: Outcome) -> None:
         """Add a task's run time to its cycle. Time spent in the queue does not count."""
-        body = outcome.body
-        changes = pairwise(body.history)
+        changes = pairwise(outcome.body.history)
         spans_us = (end_us - start_us for (state, start_us, *_), (_, end_us, *_) in changes if state == State.RUNNING)
         plan.cycle.seconds += sum(spans_us) / 1e6
-        if body.lineage is None and body.spend is not None and not self._table.shards[outcome.shard].batch:
-            # Release 0.4.0 or earlier began this cycle. The rows of a step have the lineage of their batch.
-            for account in plan.lineage.charged:
-                self._listener.charge(account, body.spend)
 
     def _tasks_found(self, tasks: Sequence[int], answer: QueryResult) -> None:
         """End the recovered plans whose tasks are no longer unfinished."""

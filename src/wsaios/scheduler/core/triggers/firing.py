@@ -318,7 +318,7 @@ class Firing:
         previous_work = status.last
         status.fired += 1
         status.last = started
-        status.latest_us = max(status.latest_us, status.last_us or 0, occurrence.at_us)
+        status.latest_us = max(status.latest_us, occurrence.at_us)
         status.last_us = occurrence.at_us
         status.last_role = occurrence.backfill_role
         status.live = True

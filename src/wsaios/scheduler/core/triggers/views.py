@@ -7,7 +7,6 @@ from wsaios.kernel.workflows.trigger import (
     OnTime,
     ScheduledTime,
     TimeRecord,
-    TriggerState,
     TriggerView,
 )
 from wsaios.scheduler.core.triggers.history import is_scheduled
@@ -42,7 +41,7 @@ def view(
         backfill_waiting=trigger.backfill_waiting,
         problems=problems,
         history=_history_of(trigger) if with_history else None,
-        latest_for=moment_or_none(_latest_us(status)),
+        latest_for=None if status.last_us is None else moment(status.latest_us),
         next_backfill=None
         if next_backfill is None
         else (moment(next_backfill.first_us), moment(next_backfill.last_us)),
@@ -59,15 +58,6 @@ def state_of(trigger: RegisteredTrigger) -> str:
     if trigger.fault:
         return "broken"
     return "done" if isinstance(when, OnTime) and trigger.status.through_us >= when.at_us else "active"
-
-
-def _latest_us(status: TriggerState) -> int | None:
-    """Return the latest time that a trigger has fired for."""
-    if status.last_us is None:
-        return None
-    # Releases up to 0.13.0 did not store `latest_us`.
-    fired_us = [record.at_us for record in status.history if record.work]
-    return max(status.last_us, status.latest_us, *fired_us)
 
 
 def _history_of(trigger: RegisteredTrigger) -> list[ScheduledTime]:

@@ -10,7 +10,7 @@ from wsaios.kernel.ports.engine import AttemptRef
 from wsaios.kernel.ports.events import Reorder
 from wsaios.kernel.ports.ledger import LiveAfter, QueryResult
 from wsaios.kernel.tasks.parked import Parked
-from wsaios.kernel.tasks.task import Batch, Flag
+from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler.components.executor.values import SUSPENDED
 from wsaios.scheduler.core.state.task_table import TaskTable
 
@@ -103,9 +103,6 @@ class Reordering:
         table = self._table
         for task in table.adopt(answer.tasks):
             shard = table.shards[task.shard]
-            if task.due_us is not None and not task.body.delay_us and not task.body.flags & Flag.STARTED:
-                # Release 0.7.0 and earlier did not store the delay.
-                task.body.delay_us = max(0, task.due_us - task.body.accepted_us)
             key = table.executor.sort_key(shard, task.body, table.now_us)
             if key != task.key:
                 ref = (task.id, task.fence)
