@@ -155,9 +155,3 @@ def test_the_titles_above_a_codebooks_header_are_no_labels(tmp_path):
     file = read(tmp_path, "Our codes,\nVersion 2,\ncode,definition" + ROWS)
     assert file.labels == DESCRIBED
     assert "and the lines above it" in file.notes[0]
-    assert list(file.earlier) == ["Our codes", "Version 2", "code", *DESCRIBED]
-
-
-def test_an_unfinished_batch_may_have_had_the_ids_as_its_labels(tmp_path):
-    assert read(tmp_path, "id,label\n1,Billing\n2,Login").earlier == {"1": "Billing", "2": "Login"}
-    assert read(tmp_path, "id,label,description\n1,Billing,Charges\n2,Login,Passwords").earlier is None

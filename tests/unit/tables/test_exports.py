@@ -141,7 +141,7 @@ def test_the_zeros_that_xlsxwriter_stores_for_all_formulas_are_no_results(result
 def test_further_header_rows_are_left_out_if_certain_and_otherwise_noted(data, kept, is_certain):
     table = opened(data, wanted=["Q1"])
     assert len(values(table)) == (2 if is_certain else kept[-1])
-    assert ('skip="headers"' in table.notes[-1], table.is_changed) == (not is_certain, is_certain)
+    assert ('skip="headers"' in table.notes[-1], "headers" in table.findings.adjusted) == (not is_certain, is_certain)
     whole = opened(data, wanted=["Q1"], include="headers")
     assert (len(values(whole)), whole.notes) == (kept[-1], [])
     rows = opened(data, wanted=["Q1", "source_row"], skip="headers").rows()

@@ -200,9 +200,9 @@ def test_binary_data_is_refused(data):
         opened(data)
 
 
-def test_only_an_encoding_that_earlier_rules_lacked_changes_the_key():
-    assert opened("text\nКакая сегодня погода?".encode("cp1251")).findings.is_changed  # noqa: RUF001 - Russian
-    assert not opened("text\n质量很好，下次还会再来买".encode("gbk")).findings.is_changed
+def test_the_key_marks_any_guessed_encoding_but_the_two_commonest():
+    assert opened("text\nКакая сегодня погода?".encode("cp1251")).findings.adjusted  # noqa: RUF001 - Russian
+    assert not opened("text\n质量很好，下次还会再来买".encode("gbk")).findings.adjusted
 
 
 def test_a_heading_that_is_also_valid_utf8_does_not_decide():

@@ -79,8 +79,8 @@ RereadOption = Annotated[
     bool,
     typer.Option(
         "--reread",
-        help="Parse the documents again, as after upgrading a PDF library, and pay for the texts that have changed. "
-        "If any has, functions run again on every row.",
+        help="Parse documents again, as after upgrading a PDF library, and start over if the input now reads "
+        "differently. You pay only for changed texts, but functions run again on every row.",
     ),
 ]
 ConflictsOption = Annotated[

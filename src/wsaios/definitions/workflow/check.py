@@ -18,7 +18,7 @@ from wsaios.definitions.workflow.shape import TooDeep, check_shape
 from wsaios.kernel.codec.encodings import encoding_fault, encoding_of
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.kernel.expression import Expressions
-from wsaios.kernel.flaw import Flaw, FlawKind
+from wsaios.kernel.flaw import Flaw
 
 Format = Literal["json", "yaml"]
 MAX_BYTES: Final = 128 << 20
@@ -49,7 +49,6 @@ def check_text(
     language: Expressions,
     handlers: Collection[str] | None = None,
     find: Find | None = None,
-    ignored: Collection[FlawKind] = (),
 ) -> WorkflowPlan:
     """Parse and validate a definition, and return its plan.
 
@@ -60,13 +59,12 @@ def check_text(
         language: the expression compiler.
         handlers: the registered handler names, or None to accept any. MODULE:FUNCTION is always accepted.
         find: if given, looks up each handler to check it against the arguments of its steps.
-        ignored: the kinds of flaws to accept.
 
     Raises:
         InvalidDefinition: the definition has flaws. The error lists each with its line and column.
         MissingExtra: a required library is not installed.
     """
-    findings = Findings(ignored)
+    findings = Findings()
     text = _decoded(data, findings)
     with gc_paused(len(data)):
         plan = None if findings else _checked(text, form, findings, language, handlers, find)

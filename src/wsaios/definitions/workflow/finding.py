@@ -1,6 +1,6 @@
 """Problems found while validating a definition, located by path until they are mapped to lines and columns."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from difflib import get_close_matches
 from itertools import islice
 from typing import Final, NamedTuple
@@ -45,20 +45,11 @@ class Finding(NamedTuple):
 
 
 class Findings(list[Finding]):
-    """A list of findings. It caps the work spent on suggestions, however many findings there are.
+    """A list of findings. It caps the work spent on suggestions, however many findings there are."""
 
-    Findings of the `ignored` kinds are not appended.
-    """
-
-    def __init__(self, ignored: Collection[FlawKind] = ()) -> None:
+    def __init__(self) -> None:
         super().__init__()
-        self._ignored = ignored
         self._suggested = 0
-
-    def append(self, finding: Finding) -> None:
-        """Add a finding, unless its kind is ignored."""
-        if finding.kind not in self._ignored:
-            super().append(finding)
 
     def suggest(self, name: str, known: Iterable[str]) -> str:
         """Return the known name closest to `name`, or an empty string."""

@@ -35,6 +35,7 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
         file_steps: The model steps that ask about each row of its input files.
         file_runs: The ids of the runs whose answers those steps may take, besides `reuses`.
         skips_blank: The inputs about whose blank rows no model is asked.
+        input_digest: Identifies its input files, the options for reading them, and its other inputs.
     """
 
     reuses: tuple[str, ...] = ()
@@ -46,6 +47,7 @@ class CommandOptions(msgspec.Struct, frozen=True, omit_defaults=True):
     file_steps: tuple[str, ...] = ()
     file_runs: tuple[str, ...] = ()
     skips_blank: tuple[str, ...] = ()
+    input_digest: str = ""
 
 
 def work_command(verb: str, name: str) -> str:

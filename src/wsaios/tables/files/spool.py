@@ -3,7 +3,7 @@
 import tempfile
 import threading
 import weakref
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -20,27 +20,15 @@ class Spool:
         self._file = tempfile.TemporaryFile()  # noqa: SIM115 - closed with this object
         weakref.finalize(self, self._file.close)
 
-    def add(self, document: Document) -> SpooledDocument:
-        """Append a document."""
+    def add(self, document: Document) -> tuple[int, int]:
+        """Append a document, and return the offsets of its start and its end."""
         with self._lock:
             start = self._file.seek(0, 2)
             size_bytes = self._file.write(msgspec.json.encode(document))
-        return SpooledDocument(self, start, start + size_bytes)
+        return start, start + size_bytes
 
     def read(self, start: int, end: int) -> Document:
         """Return the document between two offsets."""
         with self._lock:
             self._file.seek(start)
             return _decode(self._file.read(end - start))
-
-
-class SpooledDocument(NamedTuple):
-    """Where a spool has a document."""
-
-    spool: Spool
-    start: int
-    end: int
-
-    def load(self) -> Document:
-        """Return the document."""
-        return self.spool.read(self.start, self.end)

@@ -134,57 +134,13 @@ def earlier_reader(request):
         yield patch
 
 
-def test_only_a_document_whose_text_has_changed_is_asked_again(earlier_reader, provider, capfd):
+def test_only_a_document_whose_text_has_changed_is_asked_again(earlier_reader, provider):
     wsaios.map("in", model="chat", prompt="{text}", quiet=True)
     earlier_reader.undo()
     for _ in range(2):
         rows = wsaios.map("in", model="chat", prompt="{text}", quiet=True)
         assert [(row["text"], row["result"]) for row in rows] == [("one", "ONE"), ("two", "TWO")]
     assert sorted(provider.prompts) == ["one", "too", "two"]
-    assert capfd.readouterr().err.count("asking again for 1 document whose text differs") == 1
-
-
-def test_a_function_is_not_run_again_and_its_result_keeps_the_text_that_it_got(earlier_reader, capfd):
-    wsaios.map("in", handler=logged, quiet=True)
-    earlier_reader.undo()
-    rows = wsaios.map("in", handler=logged, quiet=True)
-    assert [(row["text"], row["result"]) for row in rows] == [("one", "one"), ("too", "too")]
-    assert sorted(Path("calls.log").read_text().split()) == ["one", "too"]
-    assert "keeps its earlier text for 1 document" in capfd.readouterr().err
-    assert wsaios.map("in", handler=logged, quiet=True, fresh=True)[1]["result"] == "two"
-
-
-def counted(answer: str) -> int:
-    with Path("calls.log").open("a") as log:
-        log.write("call\n")
-    return len(answer)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("options", [{"reuse": False}, {"then": counted}], ids=["no reuse", "a later function"])
-@pytest.mark.regression
-def test_a_long_text_that_has_changed_is_not_shown_beside_the_earlier_answer(earlier_reader, provider, capfd, options):
-    provider.script = lambda _: chat("fine")
-    write({"in/changed.txt": LONG_TEXT + "two", "in/same.txt": LONG_TEXT})
-    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True, **options)
-    earlier_reader.undo()
-    rows = wsaios.map("in", model="chat", prompt="Read {text}", quiet=True, **options)
-    assert [len(row["text"]) for row in rows] == [3, 3, 0, len(LONG_TEXT)]
-    assert [row["error"] for row in rows] == [None] * 4
-    assert len(provider.requests) == 4
-    assert "the column text is empty for 'changed.txt'\n" in capfd.readouterr().err
-
-
-@pytest.mark.slow
-@pytest.mark.regression
-def test_a_long_text_that_has_changed_is_counted_among_those_asked_again(earlier_reader, provider, capfd):
-    provider.script = lambda _: chat("fine")
-    write({"in/changed.txt": LONG_TEXT + "two"})
-    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True)
-    earlier_reader.undo()
-    wsaios.map("in", model="chat", prompt="Read {text}", quiet=True, reread=True)
-    assert len(provider.requests) == 5
-    assert "asking again for 2 documents" in capfd.readouterr().err
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import openpyxl
 import pytest
+from msgspec.structs import replace
 from rich.cells import cell_len
 
 import wsaios
@@ -202,8 +203,10 @@ def test_an_export_has_the_rows_that_its_batch_had(command):
     exported = map(json.loads, Path("export.jsonl").read_text().splitlines())
     assert [row["column 1"] for row in exported] == ["charged twice", "late", "crushed"]
 
-    of_release_8 = command("batch", "status", batch, "--json")["meta"] | {"reading": {"adjusted": ["empty"]}}
-    assert [row["column 1"] for _, row in OriginalInput(of_release_8, 2).rows()] == ["charged twice", "crushed"]
+    with wsaios.Client() as client:
+        view = client.batch_status(batch)
+    of_release_8 = replace(view, rows=2, meta=view.meta | {"reading": {"adjusted": ["empty"]}})
+    assert [row["column 1"] for _, row in OriginalInput(of_release_8).rows()] == ["charged twice", "crushed"]
 
 
 def test_the_empty_rows_of_a_workbook_are_not_examined(monkeypatch):

@@ -9,9 +9,7 @@ import pytest
 import wsaios
 from tests.integration.batches.interfaces.folders import read, write
 from tests.integration.batches.interfaces.ways import CONFIG
-from wsaios.batches.plan.planner import BatchPlan
 from wsaios.kernel.errors import InputError
-from wsaios.tables.source import Source
 
 ASK = ("--model", "chat", "--prompt", "{text}")
 
@@ -189,67 +187,10 @@ def test_each_of_several_files_has_its_own_decimal_mark():
 
 
 ROWS = [["n", "text"], *([number, number / 100] for number in range(1, 9))]
-CHANGED = {
-    "blank": lambda: write({"in.csv": "n,text\n1,\n" + "".join(f"{n},a{n}\n" for n in range(2, 9))}),
-    "headers": lambda: write({"in.csv": "n,text\nn,text\n" + "".join(f"{n},a{n}\n" for n in range(2, 9))}),
-    "escapes": lambda: write({"in.csv": "\ufeffn,text\n" + "".join(f"{n},'=a{n}\n" for n in range(1, 9))}),
-    "formats": lambda: save("in.xlsx", {"Data": ROWS}, number_format="0%"),
-    "hidden": lambda: save("in.xlsx", {"Jan": ROWS, "Feb": ROWS}, hidden=[3]),
-}
 CAPPED = ("--prompt", "on {text}", "--running", "1", "--out", "out.csv", "--token-budget")
 
 
-@pytest.fixture
-def stopped(run, monkeypatch, provider):
-    """Stop a batch at its cap as release 0.15.0 would, and return the name of its input."""
-
-    def stop(kind):
-        CHANGED[kind]()
-        source = next(Path().glob("in.*")).name
-        meta = BatchPlan.meta
-        with monkeypatch.context() as patch:
-            patch.setattr(Source, "earlier_rules", True)
-            patch.setattr(BatchPlan, "meta", lambda plan: {k: v for k, v in meta(plan).items() if k != "input_rules"})
-            run(source, *CAPPED, "1", status=75)
-        assert 0 < len(provider.prompts) < 8
-        return source
-
-    return stop
-
-
-@pytest.mark.parametrize("kind", CHANGED)
-def test_an_unfinished_batch_of_the_earlier_rules_keeps_its_rows_and_its_cap(run, stopped, provider, kind):
-    source = stopped(kind)
-    paid = len(provider.prompts)
-    run(source, *CAPPED, "1", status=75)
-    assert len(provider.prompts) == paid
-    assert "resuming" in run(source, *CAPPED, "100000")
-    assert (len(provider.prompts), read("out.csv", "id")) == (8, [(str(number),) for number in range(1, 9)])
-    assert not any("%" in prompt or prompt.startswith("on =") for prompt in provider.prompts)
-
-
-def test_only_the_command_of_the_unfinished_batch_gets_the_earlier_rules(run, stopped):
-    source = stopped("hidden")
-    assert "--sheet" in run(source, *CAPPED, "100000", "--prompt", "Other {text}", status=2)
-    assert "--sheet" in run(source, "--fresh", *CAPPED, "100000", status=2)
-    run(source, *CAPPED, "100000")
-    assert "--sheet" in run(source, *CAPPED, "100000", status=2)
-
-
-def test_on_another_server_only_its_own_file_continues_the_unfinished_batch(run, stopped, provider, monkeypatch):
-    source = stopped("hidden")
-    monkeypatch.setenv("OPENAI_BASE_URL", provider.url.replace("127.0.0.1", "localhost"))
-    assert "--sheet" in run(source, *CAPPED, "100000", "--out", "other.csv", status=2)
-    assert "resuming" in run(source, *CAPPED, "100000")
-
-
-def test_a_batch_that_has_replaced_the_unfinished_one_is_found_again(run, stopped):
-    source = stopped("formats")
-    batch = run(source, "--fresh", "--json", *CAPPED, "100000")["id"]
-    assert run(source, "--json", *CAPPED, "100000")["id"] == batch
-
-
 def test_an_unfinished_batch_with_included_rows_does_not_outlast_the_option(run):
-    CHANGED["hidden"]()
+    save("in.xlsx", {"Jan": ROWS, "Feb": ROWS}, hidden=[3])
     run("in.xlsx", "--sheet", "Jan", "--include", "hidden", *CAPPED, "1", status=75)
     assert "--include hidden" in run("in.xlsx", "--sheet", "Jan", *CAPPED, "100000", status=2)

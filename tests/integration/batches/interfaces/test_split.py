@@ -12,16 +12,13 @@ import pytest
 
 import wsaios
 from tests.acceptance.model_service import chat, error
-from tests.doubles.readers import swap_pdf_reader, write_pdfs
 from tests.integration.batches.interfaces.folders import ASK, read, write
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
 from tests.integration.weights import required_weights
 from wsaios.batches.hosts.driver import BatchDriver
-from wsaios.batches.plan.inputs import stored_texts
 from wsaios.batches.rows.splitter import cut
 from wsaios.inference.weights import MINILM
-from wsaios.kernel.errors import BatchStopped, InputError, InvalidInput
-from wsaios.tables.documents.document import Document
+from wsaios.kernel.errors import InputError, InvalidInput
 
 CONTRACTS = Path(__file__).parents[5] / "shared" / "data" / "cuad" / "contracts"
 RUN = ("batch", "run", "in.jsonl", *ASK, "--id", "key", "--split", "200", "--out", "out.csv")
@@ -325,22 +322,6 @@ def test_a_passage_repeats_nothing_of_its_whole_text(command):
         assert [row[:2] for row in passages] == [(key, part) for key in TEXTS for part in cut(TEXTS[key], 200)]
         assert all(json.loads(vector)[0] == len(f"passage: {text}") for _, text, vector in passages)
         assert Path(name).read_text(encoding="utf-8").count("Line 29") == 2  # in item, and in item.text
-
-
-@pytest.mark.parametrize("loses_texts", [False, True])
-def test_a_stopped_batch_keeps_its_parts_when_the_reader_changes(provider, monkeypatch, loses_texts):
-    if loses_texts:
-        monkeypatch.setattr(stored_texts, "key_in_work", lambda *_: "unused")
-    write_pdfs("a", "b")
-    swap_pdf_reader(monkeypatch, "old", a=Document(report("old")))
-    with pytest.raises(BatchStopped):
-        ask("in", token_budget=9)
-    swap_pdf_reader(monkeypatch, "new", a=Document(report("new", 60)))
-    assert [(row["text"], row["result"]) for row in ask("in")] == [
-        (text, text.upper()) for text in (report("old"), "old b")
-    ]
-    assert provider.prompts == sorted([*cut(report("old"), 200), "old b"])
-    assert ask("in")[0]["result"] == report("new", 60).upper()
 
 
 @pytest.mark.parametrize(

@@ -1,21 +1,18 @@
 """A fix of our PDF reader reaches the files that were misread, and a library's upgrade buys nothing again."""
 
 import json
-import re
 import secrets
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 import wsaios
 from tests.acceptance.model_service import chat
 from tests.acceptance.two_models import with_logprobs
-from tests.doubles.readers import leave_out_of_meta, swap_pdf_reader, write_pdfs
+from tests.doubles.readers import swap_pdf_reader, write_pdfs
 from tests.integration.batches.interfaces.folders import write
 from tests.integration.batches.interfaces.logged_handler import logged
 from tests.integration.batches.interfaces.ways import CONFIG, RUNNING
-from wsaios.batches.plan.inputs import stored_texts
 from wsaios.kernel.errors import InvalidInput
 from wsaios.tables.documents import versions
 from wsaios.tables.documents.document import Document
@@ -67,8 +64,8 @@ def test_a_fixed_reader_asks_again_about_the_texts_that_differ(command, provider
     command(*RUN)
     swap_pdf_reader(monkeypatch, "new", c=Document("old c"))
     assert "reused: 1 row" in command(*RUN, "--dry-run")
-    assert "asking again for 2 documents whose text differs" in command(*RUN)
-    assert "asking again" not in command(*RUN)
+    assert "reusing 1 row, paying for 2 rows" in command(*RUN)
+    assert "reads differently" not in command(*RUN)
     assert provider.prompts == ["new a", "new b", *OLD]
     assert [json.loads(line)["result"] for line in Path("out.jsonl").read_text().splitlines()] == [
         "NEW A",
@@ -118,24 +115,6 @@ def test_parsing_again_replaces_the_stored_text(command, monkeypatch, option, is
     assert texts_of(ask(prompt="About {text}")) == ["new a", "new b", "new c"]
 
 
-@pytest.mark.parametrize("unstored", [(), ("earlier_texts",)])
-def test_a_capped_batch_continues_with_its_texts_its_attachments_and_its_cap(provider, monkeypatch, unstored):
-    provider.script = lambda _: chat("fine")
-    swap_pdf_reader(monkeypatch, "old", a=Document("???", unread="garbled page 1", is_scan=True))
-    with monkeypatch.context() as patch:
-        for key in unstored:  # the batch has its texts only in its rows
-            leave_out_of_meta(patch, key)
-            patch.setattr(stored_texts, "key_in_work", lambda *_: "unused")
-        with pytest.raises(wsaios.BatchStopped):
-            ask(max_cost=0.01, attach_scans=True)
-    swap_pdf_reader(monkeypatch, "new")
-    with pytest.raises(wsaios.BatchStopped):
-        ask(max_cost=0.02, attach_scans=True)
-    assert len(provider.requests) == 2
-    assert texts_of(ask(max_cost=1, attach_scans=True)) == ["???", "old b", "old c"]
-    assert len(provider.requests) == 3
-
-
 @pytest.mark.parametrize("attach_scans", [False, True])
 def test_a_kept_text_has_its_mark_or_its_attachment(provider, monkeypatch, attach_scans):
     provider.script = lambda _: chat("fine")
@@ -160,17 +139,6 @@ def test_a_file_that_could_not_be_read_gets_todays_text(provider, monkeypatch):
     assert len(provider.requests) == 3
 
 
-def test_a_function_keeps_the_texts_that_it_was_given(monkeypatch):
-    def results(**options):
-        return [row["result"] for row in wsaios.map("in", handler=logged, quiet=True, **options)]
-
-    results()
-    swap_pdf_reader(monkeypatch, "new")
-    assert results() == OLD
-    assert len(Path("calls.log").read_text().splitlines()) == 3
-    assert results(reread=True) == results() == ["new a", "new b", "new c"]
-
-
 def test_a_comparison_asks_again_only_with_reread(provider, monkeypatch):
     options = {"model": "chat", "prompt": ["{text}", "About {text}"], "quiet": True}
     wsaios.compare("in", **options)
@@ -189,27 +157,12 @@ def interrupt_workflow(command):
     command(*FLOW, "--max-cost", "0.01", status=75)
 
 
-def test_an_interrupted_workflow_continues_with_its_texts(command, provider, monkeypatch):
+def test_an_interrupted_workflow_is_refused(command, provider, monkeypatch):
     interrupt_workflow(command)
     swap_pdf_reader(monkeypatch, "new")
-    assert "keeps its earlier texts for 3 documents" in command(*FLOW, "--max-cost", "1")
-    assert provider.prompts == OLD
+    assert "now read differently" in command(*FLOW, "--max-cost", "1", status=2)
+    assert provider.prompts == OLD[:1]
     assert Path("calls.log").read_text() == "started\n"
-
-
-@pytest.mark.parametrize("by_id", [True, False])
-def test_a_workflow_without_the_digests_of_its_files_is_not_started_over(command, provider, monkeypatch, by_id):
-    with monkeypatch.context() as patch:
-        patch.setattr(stored_texts, "key_in_work", lambda *_: "unused")
-        patch.setattr(stored_texts, "key_of_input", lambda *_: "unused")
-        interrupt_workflow(command)
-    swap_pdf_reader(monkeypatch, "new")
-    refusal = command(*FLOW, "--max-cost", "1", status=2)
-    (run_id,) = re.findall(r"`wsaios workflow run (run_\w+)`", refusal)
-    assert Path("calls.log").read_text() == "started\n"
-    command(*(("workflow", "run", run_id) if by_id else (*FLOW, "--reread")), "--max-cost", "1")
-    assert provider.prompts == (OLD if by_id else ["new a", "new b", "new c", "old a"])
-    command(*FLOW)  # a run that has ended or been replaced is in nobody's way
 
 
 def test_an_interrupted_workflow_is_corrected_by_edited_files(command, provider):
@@ -219,12 +172,10 @@ def test_an_interrupted_workflow_is_corrected_by_edited_files(command, provider)
     assert provider.prompts == ["old a", "old x", "old y", "old z"]
 
 
-def test_an_interrupted_workflow_continues_without_a_file_that_it_could_not_read(command, provider, monkeypatch):
-    swap_pdf_reader(monkeypatch, "old", a=Document())
-    interrupt_workflow(command)
-    swap_pdf_reader(monkeypatch, "new")
-    command(*FLOW, "--max-cost", "1", status=1)
-    assert provider.prompts == OLD[1:]
+def test_a_workflow_needs_a_document_that_can_be_read(command, monkeypatch):
+    define("flow", {"model": "chat", "foreach": "input.rows", "prompt": "{text}"})
+    swap_pdf_reader(monkeypatch, "new", a=Document(), b=Document(), c=Document())
+    assert "no document can be read" in command(*FLOW, status=2)
 
 
 def test_a_workflow_keeps_its_texts_after_a_library_upgrade(command, provider, monkeypatch):
@@ -247,26 +198,6 @@ def test_a_finished_batch_fails_a_file_that_now_counts_as_a_scan(provider, monke
     assert provider.prompts == OLD
 
 
-def test_unfinished_work_keeps_a_file_that_now_counts_as_a_scan(command, provider, monkeypatch):
-    interrupt_workflow(command)
-    with pytest.raises(wsaios.BatchStopped):
-        ask(prompt="About {text}", max_cost=0.01)
-    swap_pdf_reader(monkeypatch, "old again", c=replace(MOSTLY_SCANNED, text="old c"))
-    assert "resuming unfinished" in command(*FLOW, "--max-cost", "1")
-    assert ask(prompt="About {text}", max_cost=1)[2]["result"] == "ABOUT OLD C"
-    assert len(provider.requests) == 6
-
-
-def test_only_an_unfinished_run_does_without_any_readable_document(command, provider, monkeypatch):
-    interrupt_workflow(command)
-    swap_pdf_reader(monkeypatch, "new", a=MOSTLY_SCANNED, b=MOSTLY_SCANNED, c=MOSTLY_SCANNED)
-    for words in (("--fresh",), ("--reread",)):
-        assert "no document can be read" in command(*FLOW, *words, status=2)
-    command(*FLOW, "--max-cost", "1")
-    assert provider.prompts == OLD
-    assert "no document can be read" in command(*FLOW, status=2)
-
-
 def test_an_attached_scan_keeps_the_text_of_its_readable_pages(provider, monkeypatch):
     provider.script = lambda _: chat("fine")
     swap_pdf_reader(monkeypatch, "old", a=MOSTLY_SCANNED)
@@ -283,8 +214,6 @@ def test_reread_replaces_an_interrupted_workflow_and_reuses_its_other_answers(co
 
 
 def test_reread_is_refused_where_it_cannot_apply(command):
-    with pytest.raises(InvalidInput, match="applies only to documents"):
-        wsaios.map([{"prompt": "one"}], model="chat", reread=True)
     with pytest.raises(InvalidInput, match="cannot be combined with reuse=False"):
         ask(reread=True, reuse=False)
     assert "applies only to --input-file" in command("workflow", "run", "flow.json", "--reread", status=2)

@@ -8,6 +8,7 @@ from typer.testing import CliRunner
 
 from tests.forking import forked
 from tests.integration.inference.models.repeated_batch import files  # noqa: F401
+from wsaios import Client
 from wsaios.cli.exit_codes import TRY_AGAIN
 from wsaios.cli.root import app
 
@@ -55,18 +56,18 @@ def test_other_steps_ask_again(service):
     assert service.prompts == ["On today"]
 
 
-def test_an_unfinished_run_with_an_expression_in_a_script_continues_but_no_new_one_starts(service, monkeypatch):
+def test_an_unfinished_run_with_an_expression_in_a_script_continues_only_by_its_id(service, monkeypatch):
     Path("wsaios.toml").write_text('[models.chat]\nmodel = "small"\nrunning = 1\nprice = { input = 1e6, output = 0 }\n')
     save = {"id": "save", "command": ["sh", "-c", "echo ${size(steps.ask.result)} >> saved"], "depends_on": ["ask"]}
     steps = [{"id": "ask", **ROWS, "model": "chat"}, save]
     with monkeypatch.context() as patch:
-        patch.setattr("wsaios.definitions.workflow.commands.script_positions", lambda _: ())
+        patch.setattr("wsaios.definitions.workflow.commands._script_positions", lambda _: ())
         Path("flow.json").write_text(definition(steps))
         paused = CliRunner().invoke(app, [*COMMAND, "--max-cost", "8"])
     assert paused.exit_code == TRY_AGAIN, paused.output
-    refusal = "pass it after the script"
-    assert refusal in run_workflow(service, steps, "--fresh")
-    assert refusal in run_workflow(service, [*steps, {"id": "more", "command": ["true"]}])
-    assert "resuming unfinished" in run_workflow(service, steps, "--max-cost", "100")
-    assert refusal in run_workflow(service, steps)
+    assert "pass it after the script" in run_workflow(service, steps, "--max-cost", "100")
+    with Client() as client:
+        (run,) = client.runs()
+    finished = CliRunner().invoke(app, ["workflow", "run", run.id, "--max-cost", "100"])
+    assert finished.exit_code == 0, finished.output
     assert Path("saved").read_text() == "3\n"

@@ -17,7 +17,6 @@ from tests.integration.batches.interfaces.stored_texts import TAB, as_release, l
 from wsaios import Scheduler
 from wsaios.cli.root import app
 from wsaios.cli.workflow.files import limits
-from wsaios.tables.source import Source
 from wsaios.tables.table import Table
 
 ASK = {"id": "ask", "model": "chat", "foreach": "input.tickets", "prompt": "on {text}"}
@@ -230,19 +229,6 @@ async def test_20_000_rows_of_300_characters_reach_a_running_scheduler_and_come_
     assert list(rows[0]) == ["text", "length"]
 
 
-@pytest.mark.parametrize("is_edited", [False, True])
-def test_an_unfinished_run_keeps_its_texts_if_only_the_reader_has_changed(service, is_edited):
-    Path("page.html").write_text("Lamp<p role=tabpanel hidden>40 watts")
-    words = ("flow.json", "--input-file", "tickets=page.html")
-    with as_release("0.6.0"):
-        run(*words, "--detach")
-    if is_edited:
-        Path("page.html").write_text("Desk<p role=tabpanel hidden>oak")
-    printed = run(*words)
-    assert ("keeps its earlier texts" in printed) is not is_edited
-    assert ("OAK" if is_edited else '"ON LAMP"') in printed
-
-
 @pytest.fixture
 def letters(service):
     """Return the words of a command that reuses answers, after release 0.6.0 has run it on a letter and a page."""
@@ -348,20 +334,6 @@ def test_prompts_get_the_formats_of_the_numbers_that_nothing_computes_with(servi
     assert "--include hidden" in run(*command, status=2)
     run(*command, "--skip", "hidden")
     assert service.prompts == ["7.5% 7.5% true"]
-
-
-@pytest.mark.parametrize("hides_last", [False, True])
-def test_a_paused_run_of_the_earlier_rules_continues_with_its_own_rows(service, monkeypatch, hides_last):
-    Path("wsaios.toml").write_text(Path("wsaios.toml").read_text() + "price = { input = 1000, output = 1000 }\n")
-    define(
-        ASK | {"max_parallel": 1, "prompt": None, "args": {"prompt": "on ${item.text}"}}, output="${steps.ask.result}"
-    )
-    command = save_rates(hides_last=hides_last)
-    with monkeypatch.context() as patch:
-        patch.setattr(Source, "earlier_rules", True)
-        run(*command, "--max-cost", "0.000001", status=75)
-    assert "resuming unfinished" in run(*command, "--max-cost", "100")
-    assert sorted(service.prompts) == ["on 0.075", "on 0.25"]
 
 
 def test_a_declared_number_with_two_readings_is_refused(service):

@@ -49,8 +49,8 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
 def test_the_typed_options_are_those_that_are_declared():
     fields = {*BatchRequest.__struct_fields__, *TableOptions.__struct_fields__, *RunOptions.__struct_fields__}
     fields -= {"delete_earlier", "max_failed"}  # they need a results file, or an exit status
-    fields -= {"example_files", "example_notes", "example_numbers", "example_refusal"}  # they follow from `examples`
-    fields -= {"label_notes", "labels_with_header", "earlier_options"}  # they follow from `labels_file`
+    fields -= {"example_files", "example_notes", "example_numbers"}  # they follow from `examples`
+    fields -= {"label_notes", "labels_with_header"}  # they follow from `labels_file`
     assert NAMES - ALIASES.keys() == fields - {"source", "out", "overwrite", "reading", "explode", "fields_only"} | {
         "prompt_file",
         "labels_file",

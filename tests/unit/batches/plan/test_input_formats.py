@@ -5,6 +5,7 @@ import hashlib
 import io
 import json
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -60,10 +61,14 @@ def prompted(folder, source):
     return plan
 
 
+def batch_of(plan):
+    return SimpleNamespace(meta=plan.meta(), rows=plan.checked.rows)
+
+
 @pytest.mark.parametrize("name", FILES)
 def test_placeholders_ids_and_kept_columns_work_with_every_format(tmp_path, name):
     (tmp_path / name).write_bytes(FILES[name]())
-    assert ids_of(prompted(tmp_path, str(tmp_path / name)).meta(), {2}) == {2: "b"}
+    assert ids_of(batch_of(prompted(tmp_path, str(tmp_path / name))), {2}) == {2: "b"}
 
 
 @pytest.mark.parametrize("name", ["in.csv", "in.xlsx", "in.parquet"])
@@ -73,7 +78,7 @@ def test_standard_input_is_the_same_batch_as_the_file(tmp_path, monkeypatch, nam
     plan = prompted(tmp_path, "-")
     assert plan.key == prompted(tmp_path, str(tmp_path / name)).key
     with pytest.raises(InputError, match="standard input: it was not kept"):
-        ids_of(plan.meta(), {2})
+        ids_of(batch_of(plan), {2})
 
 
 @pytest.mark.parametrize(

@@ -55,6 +55,7 @@ def run_view(run: Run, account: Statement) -> RunView:
         parent=terms.lineage.parent,
         out=None if terms.command is None else terms.command.out or None,
         sources={} if terms.command is None else terms.command.sources,
+        input_digest=None if terms.command is None else terms.command.input_digest,
     )
 
 

@@ -19,21 +19,16 @@ def rate(rows, **options):
     return wsaios.map(frame, model="chat", prompt="{stars}/{age}", quiet=True, **options)
 
 
-def test_columns_that_get_their_gaps_on_different_days_pay_only_for_new_rows(provider, capfd):
+def test_columns_that_get_their_gaps_on_different_days_pay_only_for_new_rows(provider):
     rows = [(5, 30), (5, 30), (None, 40), (4, 50), (3, None)]
     for count in (2, 4, 5, 5):
         rated = rate(rows[:count])
-    assert list(rated["result"]) == ["5/30", "5/30", "/40", "4.0/50", "3.0/"]
+    assert list(rated["result"]) == ["5/30", "5/30", "/40", "4/50", "3/"]
     assert len(provider.requests) == 5
     assert rated["stars"].dtype == "float64"
-    assert capfd.readouterr().err.count("4 rows of DataFrame, whose floats were integers") == 2
-    provider.reset()
-    rate(rows, reread=True)
-    assert provider.prompts == ["/40.0", "4.0/50.0", "5.0/30.0", "5.0/30.0"]
 
 
 @pytest.mark.parametrize("other", [4.0, 4.5, "four"])
-def test_a_column_without_gaps_or_with_other_values_takes_no_answer(other):
-    rate([(5, 30)])
+def test_a_column_without_gaps_or_with_fractions_keeps_its_floats(other):
     gap = [] if other == 4 else [(None, 1)]
     assert rate([(5.0, 30), (other, 1), *gap])["result"][0] == "5.0/30"
