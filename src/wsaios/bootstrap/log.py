@@ -17,6 +17,10 @@ class StderrLog:
     redirect: ClassVar[Callable[[str, str, dict[str, Any]], None] | None] = None
     on_warning: Callable[[str, dict[str, Any]], None] | None = None
 
+    def info(self, event: str, **fields: Any) -> None:
+        """Log a rare event that is no problem."""
+        self._write("info", event, fields)
+
     def warning(self, event: str, **fields: Any) -> None:
         """Log a problem that the scheduler handles itself."""
         self._write("warning", event, fields)

@@ -4,7 +4,7 @@ The scheduler chooses the rows: at most `batch_size`, after at most 10 ms of wai
 urgent task waits only for a call that has already started.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from wsaios.definitions.model_inputs import estimate_tokens
@@ -16,21 +16,10 @@ ENDPOINT_TOKENS: Final = 100_000
 _REJECTED: Final = (400, 413, 422)
 
 
-def batches_by_length(lengths: Sequence[int], fits: Callable[[list[int]], bool]) -> list[list[int]]:
-    """Group row indices, shortest rows first, into batches that `fits` accepts. A row always fits alone."""
-    batches: list[list[int]] = []
-    for row in sorted(range(len(lengths)), key=lengths.__getitem__):
-        if batches and fits([*batches[-1], row]):
-            batches[-1].append(row)
-        else:
-            batches.append([row])
-    return batches
-
-
 def padded_batches(
     lengths: Sequence[int], max_tokens: int, max_padding: int, added: Sequence[int] = (), max_width: int | None = None
 ) -> list[list[int]]:
-    """Group row indices for a model that pads each row to the longest of its batch.
+    """Group row indices for a model that pads each row to the longest of its batch. A row always fits alone.
 
     Args:
         lengths: each row's tokens.
@@ -39,14 +28,42 @@ def padded_batches(
         added: the most tokens that each row may generate. A batch goes on until its last row ends.
         max_width: the limit on the longest input plus the longest output.
     """
+    batches: list[list[int]] = []
+    tokens = 0
+    most_added = 0
+    for row in _shortest_first(lengths):
+        length = lengths[row]
+        own_added = added[row] if added else 0
+        tokens += length
+        most_added = max(most_added, own_added)
+        count = len(batches[-1]) + 1 if batches else 1
+        width = length + most_added
+        fits = width * count <= max_tokens and length * count - tokens <= max_padding and width <= (max_width or width)
+        if batches and fits:
+            batches[-1].append(row)
+        else:
+            batches.append([row])
+            tokens = length
+            most_added = own_added
+    return batches
 
-    def fits(rows: list[int]) -> bool:
-        longest = lengths[rows[-1]]
-        width = longest + (max(added[row] for row in rows) if added else 0)
-        padding = sum(longest - lengths[row] for row in rows)
-        return width * len(rows) <= max_tokens and padding <= max_padding and width <= (max_width or width)
 
-    return batches_by_length(lengths, fits)
+def unpadded_batches(lengths: Sequence[int], max_tokens: int) -> list[list[int]]:
+    """Group row indices, shortest rows first, into batches of at most `max_tokens`. A row always fits alone."""
+    batches: list[list[int]] = []
+    tokens = 0
+    for row in _shortest_first(lengths):
+        tokens += lengths[row]
+        if batches and tokens <= max_tokens:
+            batches[-1].append(row)
+        else:
+            batches.append([row])
+            tokens = lengths[row]
+    return batches
+
+
+def _shortest_first(lengths: Sequence[int]) -> list[int]:
+    return sorted(range(len(lengths)), key=lengths.__getitem__)
 
 
 class TokenLimited(Instance):
@@ -75,7 +92,7 @@ class TokenLimited(Instance):
         if sum(lengths) <= self._max_tokens:
             return await self._model.embed(inputs)
         outputs: dict[int, ModelOutput | Exception] = {}
-        waiting = batches_by_length(lengths, lambda rows: sum(lengths[row] for row in rows) <= self._max_tokens)
+        waiting = unpadded_batches(lengths, self._max_tokens)
         while waiting:
             rows = waiting.pop()
             try:

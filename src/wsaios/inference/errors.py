@@ -47,3 +47,7 @@ class ModelError(Exception):
 
 class ModelCrashed(Exception):
     """A model's worker process ended while it held this input."""
+
+
+class NotStarted(ModelCrashed):
+    """The worker process ended during an earlier call, so this one can go to another instance."""

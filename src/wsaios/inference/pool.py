@@ -1,15 +1,18 @@
 """The instances of one model: loaded on demand, shared by all callers, and replaced after a crash."""
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import partial
 
-from wsaios.config.sections.models import ModelConfig
-from wsaios.inference.backend import Instance
+from wsaios.config.sections.models import TRANSFORMERS, ModelConfig
+from wsaios.inference.backend import Instance, OnOutput, OnPiece
 from wsaios.inference.endpoints.failover import Warn
+from wsaios.inference.errors import NotStarted
 from wsaios.inference.memory_budget import MemoryBudget
+from wsaios.inference.placement import Placement
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
@@ -24,6 +27,10 @@ class Pool:
 
     Attributes:
         size_mib: The memory of one instance, as configured or as measured by its first load; 0 if unknown.
+        is_measured: Whether an instance counts with the memory that it reports, because none is configured.
+        chooses_device: Whether an instance chooses its device while it loads.
+        devices: The devices that an instance may get; empty until one has said.
+        on_placed: Called with the placement of each instance that has loaded.
     """
 
     def __init__(self, name: str, config: ModelConfig, create: Create, budget: MemoryBudget, warn: Warn) -> None:
@@ -31,7 +38,16 @@ class Pool:
         self.budget = budget
         self.warn = warn
         self.size_mib = config.memory_mib or 0
+        self.is_measured = config.memory_mib is None
+        self.chooses_device = config.backend == TRANSFORMERS and config.device is None
+        self.devices: Sequence[str] = ()
+        self.on_placed: list[Callable[[Placement], None]] = []
         self._instances = [_Member(self, partial(create, index)) for index in range(config.pool_size)]
+
+    @property
+    def placements(self) -> list[Placement]:
+        """Where the loaded instances run, if they say."""
+        return [placement for instance in self._instances if (placement := instance.placement) is not None]
 
     @property
     def loaded(self) -> int:
@@ -57,23 +73,41 @@ class Pool:
         self,
         inputs: Sequence[ModelInput],
         kind: ModelKind = LANGUAGE_MODEL,
-        on_piece: Callable[[int, str], bool] | None = None,
+        on_piece: OnPiece | None = None,
+        on_output: OnOutput | None = None,
     ) -> Sequence[ModelOutput | Exception]:
-        """Return the output that this kind of model computes for each input. `on_piece` gets a preview of each text."""
-        model = None
+        """Return the output that this kind of model computes for each input.
+
+        `on_piece` gets a preview of each text, and `on_output` the outputs that are ready before the others.
+        """
+        is_loaded = False
+
+        def ask(model: Instance) -> Awaitable[Sequence[ModelOutput | Exception]]:
+            nonlocal is_loaded
+            is_loaded = True
+            if on_output is not None:
+                return model.generate_each(inputs, on_piece, on_output)
+            if on_piece is not None:
+                return model.generate_with_preview(inputs, on_piece)
+            outputs: Awaitable[Sequence[ModelOutput | Exception]] = getattr(model, kind.method)(inputs)
+            return outputs
+
         try:
-            async with self.use() as model:
-                if on_piece is not None:
-                    return await model.generate_with_preview(inputs, on_piece)
-                outputs: Sequence[ModelOutput | Exception] = await getattr(model, kind.method)(inputs)
-                return outputs
+            return await self.call(ask)
         except Exception as error:
-            if model is not None:
+            if is_loaded:
                 raise
             # If a failed load were raised, the engine would bisect the rows and load again for each half.
             return [error] * len(inputs)
 
-    def use(self) -> AbstractAsyncContextManager[Instance]:
+    async def call[T](self, ask: Callable[[Instance], Awaitable[T]]) -> T:
+        """Ask the least busy instance. If that crashes before it begins this call, ask its replacement."""
+        while True:
+            with suppress(NotStarted):
+                async with self._least_busy() as model:
+                    return await ask(model)
+
+    def _least_busy(self) -> AbstractAsyncContextManager[Instance]:
         """Lend the least busy instance for a block, after loading it if necessary."""
         if len(self._instances) == 1:
             return self._instances[0]
@@ -81,8 +115,12 @@ class Pool:
         return least_busy  # noqa: RET504  # mypy would infer the lambda's argument from the return type
 
     def check_fit(self) -> None:
-        """Raise `ModelUnavailable` if the instances do not fit into the budget together."""
-        need_mib = self.size_mib * len(self._instances)
+        """Raise `ModelUnavailable` if the instances that share a device do not fit into the budget together."""
+        if self.devices:
+            sharing = math.ceil(len(self._instances) / len(self.devices))
+        else:
+            sharing = 1 if self.chooses_device else len(self._instances)
+        need_mib = self.size_mib * sharing
         limit_mib = self.budget.limit_mib
         if limit_mib is not None and need_mib > limit_mib:
             reason = f"it needs {need_mib} MiB with pool_size {len(self._instances)}"
@@ -107,6 +145,10 @@ class _Member:
         model = self._model
         return model is not None and self._evicting is None and not model.crashed
 
+    @property
+    def placement(self) -> Placement | None:
+        return self._model.placement if self._model is not None and self.ready else None
+
     async def __aenter__(self) -> Instance:
         while self._evicting is not None:
             await shielded(self._evicting)
@@ -126,6 +168,7 @@ class _Member:
     async def __aexit__(self, *_: object) -> None:
         self.calls -= 1
         self.used_s = time.monotonic()
+        self._count_memory()
         if not self.calls:
             self._idle.set()
 
@@ -147,19 +190,28 @@ class _Member:
         try:
             await self._drop()
             pool.check_fit()
-            await pool.budget.reserve(self, pool.size_mib)
+            await pool.budget.reserve(self, pool.size_mib, pool.devices)
             model = await self._create()
-            await model.load()
+            async with pool.budget.choosing if len(pool.devices) != 1 and pool.chooses_device else nullcontext():
+                await model.load()
             self._model = model
-            if model.memory_mib is not None and (size_mib := pool.size_mib or model.memory_mib):
-                pool.size_mib = size_mib
+            if (placement := model.placement) is not None:
+                pool.size_mib = pool.size_mib or placement.memory_mib
+                pool.devices = placement.choices
                 pool.check_fit()
-                pool.budget.record(self, size_mib)
+                self._count_memory()
+                for listener in pool.on_placed:
+                    listener(placement)
         except BaseException:
             await self._drop()
             pool.budget.release(self)
             raise
         return model
+
+    def _count_memory(self) -> None:
+        if (placement := self.placement) is not None:
+            size_mib = placement.memory_mib if self._pool.is_measured else self._pool.size_mib
+            self._pool.budget.record(self, size_mib, placement.device)
 
     async def _evict(self) -> None:
         if self._loading is not None:

@@ -1,7 +1,7 @@
 """Call a batched handler, and bisect a failing micro-batch to find the rows that fail."""
 
 import inspect
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
@@ -33,6 +33,7 @@ class BatchCall:
         self._run = run
         self._writer = writer
         self._ended: list[Ended] = []
+        self._n_rows = len(run.attempts)
         self._parts: list[Part] = [run.attempts]
 
     def next(self) -> tuple[Part, list[dict[str, Any]]] | None:
@@ -58,7 +59,9 @@ class BatchCall:
             results = _as_list(results)
         if isinstance(results, list) and len(results) == rows:
             writer = self._writer
-            self._ended += [returned(attempt, value, writer) for attempt, value in zip(part, results, strict=True)]
+            is_open = self._is_open()
+            pairs = zip(part, results, strict=True)
+            self._ended += [returned(attempt, value, writer) for attempt, value in pairs if is_open(attempt)]
         elif isinstance(results, list):
             message = f"{name} was given {rows} rows and returned {len(results)} results; return one per row, in order"
             self._ended += failed(part, MISMATCH, message, permanent=True)
@@ -71,6 +74,9 @@ class BatchCall:
 
     def raised(self, part: Part, error: BaseException) -> None:
         """Record that the call for `part` raised, or queue its two halves to be called again."""
+        part = list(filter(self._is_open(), part))
+        if not part:
+            return
         ends = raised(part, error)
         answered = isinstance(error, RetryAfter | GiveUp) or ends[0].verdict == Verdict.REFUSED
         if len(part) == 1 or self._run.work.at_most_once or answered:
@@ -88,6 +94,13 @@ class BatchCall:
             return done
         known = {end.task for end in done}
         return done + stopped(self._run, [attempt for attempt in self._run.attempts if attempt.task not in known])
+
+    def _is_open(self) -> Callable[[Attempt], bool]:
+        """Return a test for whether a row is still part of the call. A model can end a row before the others."""
+        if len(self._run.attempts) == self._n_rows:
+            return lambda _: True
+        tasks = {attempt.task for attempt in self._run.attempts}
+        return lambda attempt: attempt.task in tasks
 
 
 def _as_list(results: Any) -> object:

@@ -46,6 +46,12 @@ def add_charge(context: Context, row: int, charge: Charge) -> None:
     cast("Any", context._call).add_charge(context._attempts[row].task, charge)
 
 
+def end_row(context: Context, row: int, result: object) -> None:
+    """End one row of a model's call now. What the handler later returns or raises no longer applies to that row."""
+    run = cast("Any", context._call)
+    run.lane.end_row(run, context._attempts[row], result)
+
+
 def is_row_cancelled(context: Context, row: int) -> bool:
     """Return whether one row was cancelled. Its call goes on for the other rows."""
     attempt = context._attempts[row]

@@ -13,7 +13,7 @@ class Answer:
 
     Attributes:
         finish_reason: ``stop`` or ``length``; None while the answer goes on.
-        scores: The log probabilities of `tokens`, which the generator appends if they are wanted; otherwise None.
+        scores: The log probabilities of `tokens`, which the generator appends if they are wanted.
     """
 
     def __init__(
@@ -22,7 +22,7 @@ class Answer:
         self.tokens: list[int] = []
         self.max_tokens = max_tokens
         self.finish_reason: str | None = None
-        self.scores: list[Scored] | None = None
+        self.scores: list[Scored] = []
         self._decode = decode
         self._end_tokens = end_tokens
         self._stops = stops
@@ -53,7 +53,7 @@ class Answer:
     def output(self, input_tokens: int) -> ModelOutput:
         """Return the text that `take_piece` has not returned, with the finish reason and the token counts."""
         text = self._text()
-        logprobs = None if self.scores is None else {"content": self._entries(self.scores, text)}
+        logprobs = {"content": self._entries(self.scores, text)} if self.scores else None
         return ModelOutput(
             text[self._streamed :], self.finish_reason, input_tokens, len(self.tokens), logprobs=logprobs
         )

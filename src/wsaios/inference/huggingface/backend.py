@@ -16,11 +16,12 @@ from wsaios.kernel.errors import MissingExtra, ModelUnavailable
 _LIBRARIES: Final = ("torch", "transformers", "sentence_transformers")
 _MODULES: Final = "modules.json"
 _SENTENCE_CONFIG: Final = "config_sentence_transformers.json"
-_BATCH_TOKENS: Final = 32_768
 
 
 class TransformersBackend(Backend):
     """A model that transformers or sentence-transformers can load. A relative folder starts at `folder`.
+
+    `limit_mib` is the memory that all models may use on one device.
 
     Attributes:
         model: The model's folder or its name on the Hub, as the user gave it.
@@ -29,12 +30,13 @@ class TransformersBackend(Backend):
     text_only = True
     batch_size = BATCH_SIZE
 
-    def __init__(self, name: str, config: ModelConfig, folder: Path) -> None:
+    def __init__(self, name: str, config: ModelConfig, folder: Path, limit_mib: int | None = None) -> None:
         self.model = config.model or name
         self.names = [self.model]
         self.is_looked_up = False
         self._name = name
         self._config = config
+        self._limit_mib = limit_mib
         self._folder = folder / Path(self.model).expanduser()
 
     @cached_property
@@ -46,6 +48,7 @@ class TransformersBackend(Backend):
         """
         kind = self._kind
         self.is_looked_up = True
+        self.ends_rows_early = kind == "generator"
         return self._config.api or ("embeddings" if kind == "embedder" else "chat")
 
     def find(self) -> None:
@@ -68,17 +71,17 @@ class TransformersBackend(Backend):
         await model.unload()
         return self._description.parent
 
-    async def create(self, index: int) -> WorkerModel:
-        """Return instance number `index`, not yet loaded."""
+    async def create(self, _index: int) -> WorkerModel:
+        """Return an instance, not yet loaded."""
         await asyncio.to_thread(self.find)
         config = self._config
         settings = {
             "source": str(self._folder) if self._folder.is_dir() else self.model,
-            "device": config.device,
-            "index": index,
-            "pool_size": config.pool_size,
-            "batch_tokens": config.batch_tokens or _BATCH_TOKENS,
             "options": config.options,
+            "batch_tokens": config.batch_tokens,
+            "wanted": config.device,
+            "pool_size": config.pool_size,
+            "limit_mib": config.memory_mib or self._limit_mib,
         }
         if self._kind == "classifier":
             return WorkerModel(self._name, f"{__package__}.classifier:Classifier", settings)

@@ -1,39 +1,114 @@
-"""Set up torch in a worker process."""
+"""Choose a worker process's device, set up torch for it, and size a model's calls to fit."""
 
 import os
 import sys
+from collections.abc import Callable
 from typing import Any, Final
 
 import torch
 import transformers
+from msgspec.structs import replace
 
+from wsaios.inference.placement import Placement
+
+BATCH_TOKENS: Final = 32_768
+"""The most tokens that a model reads in one pass. That keeps any device busy, and needs little memory."""
 _MIB: Final = 1 << 20
+_SHARE_FOR_BATCHES: Final = 1 / 3
+"""The rest of a GPU's free memory is left for fragmentation, for long prompts and for other models."""
+_GPU_ENCODER_ROWS: Final = 256
 
 
-def set_up(device: str | None, index: int, pool_size: int) -> str:
-    """Return the device for instance `index`: the given one, else the GPUs in turn, else its share of the CPU."""
+class Device:
+    """The device of one instance.
+
+    Args:
+        wanted: Torch's name of a device. By default the GPU with the most free memory, else Apple's, else the CPU.
+        pool_size: The number of instances that share the machine.
+        limit_mib: The memory that the instance may use; None for no limit.
+    """
+
+    def __init__(self, wanted: str | None, pool_size: int, limit_mib: int | None) -> None:
+        _set_up(pool_size)
+        self._choices = _available() if wanted is None else (_with_index(wanted),)
+        self.name = self._choices[0] if len(self._choices) == 1 else max(self._choices, key=_free_bytes)
+        self.is_cuda = self.name.startswith("cuda")
+        self._sharing = -(-pool_size // len(self._choices))
+        self._limit_mib = limit_mib
+        if self.is_cuda:
+            torch.cuda.set_device(self.name)
+
+    @property
+    def max_padding(self) -> int:
+        """Roughly how many tokens of padding cost as much as one more pass through a model."""
+        return 64 if self.name == "cpu" else 2048
+
+    def choose_dtype(self, stated: object) -> object:
+        """Return the type for the weights: the `stated` one, else float32 on a CPU and the model's own on a GPU.
+
+        Most processors are far slower with 16-bit numbers than with 32. On a GPU, a float32 model multiplies as
+        TensorFloat-32, which is as exact as float16, but cannot overflow.
+        """
+        if stated is not None:
+            return stated
+        if self.is_cuda:
+            torch.backends.cuda.matmul.fp32_precision = "tf32"
+        return "float32" if self.name == "cpu" else "auto"
+
+    def tokens_that_fit(self, probe: Callable[[], int]) -> int:
+        """Return how many tokens a batch may have on a GPU. `probe` runs a small batch, and returns its tokens."""
+        # The first run also allocates the workspaces of libraries.
+        probe()
+        torch.cuda.reset_peak_memory_stats()
+        weights_bytes = torch.cuda.memory_allocated()
+        tokens = probe()
+        token_bytes = (torch.cuda.max_memory_allocated() - weights_bytes) / tokens
+        free_bytes = torch.cuda.mem_get_info()[0]
+        if self._limit_mib is not None:
+            free_bytes = min(free_bytes, self._limit_mib * _MIB - weights_bytes)
+        return max(1, int(free_bytes * _SHARE_FOR_BATCHES / self._sharing / token_bytes))
+
+    def placement(self, model: Any, batch_size: int | None = None, calls: int = 1) -> Placement:
+        """Describe a model on this device."""
+        weights = list(model.parameters())
+        dtype = str(weights[0].dtype).removeprefix("torch.") if weights else "no weights"
+        size_bytes = sum(tensor.numel() * tensor.element_size() for tensor in weights)
+        hardware = torch.cuda.get_device_name() if self.is_cuda else ""
+        return Placement(self.name, dtype, -(-size_bytes // _MIB), hardware, self._choices, batch_size, calls)
+
+    def encoder_placement(self, model: Any) -> Placement:
+        """Describe a model that answers in one pass. A GPU is done with that before the next call could be prepared."""
+        return self.placement(model, _GPU_ENCODER_ROWS, calls=2) if self.is_cuda else self.placement(model)
+
+    def with_peak(self, placement: Placement) -> Placement:
+        """Return a placement with the most memory that torch has held on the GPU so far."""
+        if not self.is_cuda:
+            return placement
+        return replace(placement, memory_mib=-(-torch.cuda.max_memory_reserved() // _MIB))
+
+
+def _set_up(pool_size: int) -> None:
     transformers.logging.set_verbosity_error()
     if not sys.stderr.isatty():
         transformers.logging.disable_progress_bar()
     if "OMP_NUM_THREADS" not in os.environ:
         torch.set_num_threads(max(1, torch.get_num_threads() // pool_size))
-    if device is not None:
-        return device
+    # Rows without a seed draw from the global generator, whose default seed may be the same in every process.
+    torch.seed()
+    # cuDNN's attention builds a plan for each new shape, and every batch and every generated token is a new shape.
+    torch.backends.cuda.enable_cudnn_sdp(enabled=False)
+
+
+def _available() -> tuple[str, ...]:
     if torch.cuda.is_available():
-        return f"cuda:{index % torch.cuda.device_count()}"
-    return "mps" if torch.backends.mps.is_available() else "cpu"
+        return tuple(f"cuda:{index}" for index in range(torch.cuda.device_count()))
+    return ("mps",) if torch.backends.mps.is_available() else ("cpu",)
 
 
-def default_dtype(device: str) -> str:
-    """Return the type of the weights. Most processors are far slower with 16-bit numbers than with 32."""
-    return "float32" if device == "cpu" else "auto"
+def _with_index(name: str) -> str:
+    return "cuda:0" if name == "cuda" else name
 
 
-def max_padding(device: str) -> int:
-    """Return roughly how many tokens of padding cost as much as one more pass through a model."""
-    return 64 if device == "cpu" else 2048
-
-
-def size_mib(model: Any) -> int:
-    """Return the size of a model's weights, rounded up."""
-    return int(-(-sum(tensor.numel() * tensor.element_size() for tensor in model.parameters()) // _MIB))
+def _free_bytes(gpu: str) -> int:
+    """Ask NVML. `mem_get_info` would start CUDA on each GPU, which takes memory there until the process ends."""
+    return int(torch.cuda.get_device_properties(gpu).total_memory - torch.cuda.device_memory_used(gpu))

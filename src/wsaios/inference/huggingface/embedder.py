@@ -1,5 +1,7 @@
 """Compute vectors with a sentence-transformers model, inside a worker process."""
 
+import copy
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -8,9 +10,10 @@ from sentence_transformers import SentenceTransformer
 from wsaios.definitions.model_inputs import estimate_tokens
 from wsaios.inference.batching import padded_batches
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.huggingface.device import default_dtype, max_padding, set_up, size_mib
+from wsaios.inference.huggingface.device import BATCH_TOKENS, Device
 from wsaios.inference.huggingface.params import EmbeddingParams, parse
-from wsaios.inference.worker.child import Call
+from wsaios.inference.placement import Placement
+from wsaios.inference.worker.child import Call, Job
 from wsaios.kernel.codec.vectors import Vector, from_float32
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
@@ -18,22 +21,28 @@ from wsaios.kernel.ports.model import ModelInput, ModelOutput
 class Embedder:
     """Implements `Runner`. As in sentence-transformers, a text is truncated at the model's maximum length."""
 
-    def __init__(
-        self, *, source: str, device: str | None, index: int, pool_size: int, batch_tokens: int, options: dict[str, Any]
-    ) -> None:
-        device = set_up(device, index, pool_size)
+    def __init__(self, *, source: str, options: dict[str, Any], batch_tokens: int | None, **where: Any) -> None:
+        self._device = Device(**where)
         loading = dict(options)
-        weights = {"dtype": loading.pop("dtype", default_dtype(device)), **loading.pop("model_kwargs", {})}
-        self._model = SentenceTransformer(source, device=device, model_kwargs=weights, **loading)
-        self.memory_mib = size_mib(self._model)
-        self._batch_tokens = batch_tokens
-        self._max_padding = max_padding(device)
+        weights = {"dtype": loading.pop("dtype", None), **loading.pop("model_kwargs", {})}
+        weights["dtype"] = self._device.choose_dtype(weights["dtype"])
+        self._model = SentenceTransformer(source, device=self._device.name, model_kwargs=weights, **loading)
+        self._placement = self._device.encoder_placement(self._model)
+        self._batch_tokens = batch_tokens or BATCH_TOKENS
+        # A tokenizer keeps its settings for padding between calls, so two threads cannot share one.
+        self._tokenizer = copy.deepcopy(getattr(self._model, "tokenizer", None))
 
-    def run(self, call: Call) -> list[ModelOutput | Exception]:
-        """Embed the texts in batches of similar length."""
-        lengths = self._lengths(call.inputs)
+    def placement(self) -> Placement:
+        """Return where the model runs."""
+        return self._device.with_peak(self._placement)
+
+    def prepare(self, call: Call) -> Job:
+        """Count the tokens, and return the job that embeds the texts in batches of similar length."""
+        return partial(self._embed, call, self._lengths(call.inputs))
+
+    def _embed(self, call: Call, lengths: list[int]) -> list[ModelOutput | Exception]:
         outputs: dict[int, ModelOutput | Exception] = {}
-        for batch in padded_batches(lengths, self._batch_tokens, self._max_padding):
+        for batch in padded_batches(lengths, self._batch_tokens, self._device.max_padding):
             if call.cancelled():
                 return []
             texts = [call.inputs[row].text for row in batch]
@@ -46,7 +55,7 @@ class Embedder:
         return [outputs[row] for row in range(len(lengths))]
 
     def _lengths(self, inputs: list[ModelInput]) -> list[int]:
-        tokenizer = getattr(self._model, "tokenizer", None)
+        tokenizer = self._tokenizer
         if not hasattr(tokenizer, "model_max_length") or tokenizer is None:  # static and word embeddings
             return [estimate_tokens(given) for given in inputs]
         encoded = tokenizer([given.text for given in inputs], truncation=True, max_length=self._model.max_seq_length)

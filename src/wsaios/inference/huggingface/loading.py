@@ -6,13 +6,13 @@ from typing import Any, Final
 from transformers import AutoConfig, AutoTokenizer
 
 from wsaios.inference.errors import InvalidRequest
-from wsaios.inference.huggingface.device import default_dtype
+from wsaios.inference.huggingface.device import Device
 from wsaios.inference.huggingface.kinds import UnsupportedModel
 
 _SHARED_OPTIONS: Final = ("revision", "cache_dir", "trust_remote_code")
 
 
-def load(source: str, device: str, options: dict[str, Any], class_for: Callable[[Any], Any]) -> tuple[Any, Any]:
+def load(source: str, device: Device, options: dict[str, Any], class_for: Callable[[Any], Any]) -> tuple[Any, Any]:
     """Return the model and its tokenizer. `class_for` chooses the model's class from its configuration.
 
     Raises:
@@ -22,7 +22,7 @@ def load(source: str, device: str, options: dict[str, Any], class_for: Callable[
     # Left unset, transformers asks on the terminal whether to run a model's own code.
     shared.setdefault("trust_remote_code", False)
     folder = {key: options[key] for key in ("subfolder", "token", "gguf_file") if key in options}
-    loading = {"dtype": default_dtype(device), "device_map": device, **shared, **options}
+    loading = {"device_map": device.name, **shared, **options, "dtype": device.choose_dtype(options.get("dtype"))}
     config = AutoConfig.from_pretrained(source, **shared, **folder)
     model, report = class_for(config).from_pretrained(source, **loading, output_loading_info=True)
     # Transformers fills missing weights with random numbers, and the model then answers with nonsense.

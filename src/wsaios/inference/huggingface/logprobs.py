@@ -15,10 +15,15 @@ class Scored(NamedTuple):
     likeliest: list[tuple[int, float]]
 
 
-def scored(logprobs: Any, token: int, top: int) -> Scored:
-    """Look up `token` and the `top` likeliest in a tensor of log probabilities, shape (n_vocabulary,)."""
-    values, tokens = logprobs.topk(min(top, len(logprobs)))
-    return Scored(token, logprobs[token].item(), list(zip(tokens.tolist(), values.tolist(), strict=True)))
+def scored(logprobs: Any, tokens: list[int], tops: list[int]) -> list[Scored]:
+    """Look up each row's token and its `tops` likeliest in log probabilities of shape (n_rows, n_vocabulary)."""
+    values, likeliest = logprobs.topk(min(max(tops), logprobs.shape[1]))
+    chosen = logprobs[range(len(tokens)), tokens]
+    rows = zip(tokens, chosen.tolist(), likeliest.tolist(), values.tolist(), tops, strict=True)
+    return [
+        Scored(token, logprob, list(zip(top_tokens[:top], top_values[:top], strict=True)))
+        for token, logprob, top_tokens, top_values, top in rows
+    ]
 
 
 def entry_of(chosen: Scored, text_of: Callable[[int], str]) -> dict[str, Any]:

@@ -124,10 +124,13 @@ class OnlineRows:
         self, pool: Pool, meter: Meter, inputs: Sequence[ModelInput]
     ) -> Sequence[ModelOutput | Exception]:
         """Generate as `pool` does, and pass on the pieces of the streamed rows as they come."""
-        async with pool.use() as model:
+
+        async def ask(model: Instance) -> Sequence[ModelOutput | Exception]:
             if model.relay is not None:
                 return await asyncio.gather(*(self._generate_or_relay(model, meter, given) for given in inputs))
             return await model.generate_pieces(inputs, self.on_piece(inputs, meter))
+
+        return await pool.call(ask)
 
     async def _generate_or_relay(self, model: Instance, meter: Meter, given: ModelInput) -> ModelOutput | Exception:
         reply = self._replies.get(given.row)

@@ -11,6 +11,7 @@ from wsaios.inference.pool import Pool
 from wsaios.inference.preview import Preview, current_preview
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.inference.serving.layers import HandlerCall
+from wsaios.inference.serving.shared_calls import SharedCalls
 from wsaios.inference.serving.stream_support import StreamSupport
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput
@@ -35,7 +36,7 @@ async def preview_remote(
     return await asyncio.gather(*map(send_one, range(len(inputs))))
 
 
-async def preview_local(call: HandlerCall, pool: Pool, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+async def preview_local(call: HandlerCall, pool: Pool | SharedCalls, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
     """Generate the inputs together on this machine."""
     previews = _previews_of(call, inputs, lambda _: False)
     send_online = call.online.on_piece(inputs, call.meter)

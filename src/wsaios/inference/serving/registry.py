@@ -277,6 +277,9 @@ class Models:
         """Create a model from `completed` settings, without adding it."""
         backend = self._backend(name, config, source)
         pool = Pool(name, config, backend.create, self._budget, self._log.warning)
+        pool.on_placed.append(
+            lambda placement: self._log.info("a model is loaded", model=name, on=placement.description)
+        )
         cache = AnswerCache(self._answers, lambda: cache_scopes(model), config.cache_ttl_s) if config.cache else None
         stored = StoredResponses(self._answers, partial(self._log.warning, model=name))
         conversations = Conversations(self._memory, config.conversation_memory_s)
@@ -365,7 +368,7 @@ class Models:
             warn = partial(self._log.warning, model=name)
             return kind(name_on_server(name, config.backend), config, warn, cause_of, key_function)
         if config.backend == TRANSFORMERS:
-            return TransformersBackend(name, config, self.config.folder)
+            return TransformersBackend(name, config, self.config.folder, self._budget.limit_mib)
         if config.backend == OCR_BACKEND:
             return OcrBackend(name, config, self.config.folder)
         if source is MiniLmModel:

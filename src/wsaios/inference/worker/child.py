@@ -3,15 +3,19 @@
 import os
 import pkgutil
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Container, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from queue import SimpleQueue
 from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
+from wsaios.inference.placement import Placement
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Output, Reply, Run, framed
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 from wsaios.system import processes
@@ -20,30 +24,43 @@ _PARENT_POLL_S: Final = 0.5
 
 
 class Call(NamedTuple):
-    """One call of a model. `emit` sends a piece of an input's streamed text; `dropped` has unwanted inputs."""
+    """One call of a model.
+
+    Attributes:
+        emit: Sends a piece of an input's streamed text.
+        finish: Sends an input's output, which is ready before the others.
+        dropped: The inputs that are no longer wanted.
+    """
 
     method: Method
     inputs: list[ModelInput]
     cancelled: Callable[[], bool]
     emit: Callable[[int, str], None]
-    dropped: Container[int] = ()
+    finish: Callable[[int, ModelOutput], None]
+    dropped: Container[int]
+
+
+Job = Callable[[], Sequence[ModelOutput | Exception]]
+"""Runs a call, and returns one item per input. For a stream, its value is the text that was not emitted."""
 
 
 class Runner(Protocol):
-    """A loaded model inside a worker. `memory_mib` is the size of its weights, or 0 if that is unknown."""
+    """A loaded model inside a worker."""
 
-    memory_mib: int
+    def placement(self) -> Placement | None:
+        """Return where the model runs, and its memory so far; None if that is unknown."""
 
-    def run(self, call: Call) -> Sequence[ModelOutput | Exception]:
-        """Return one item per input. For a stream, its value is the text that was not emitted."""
+    def prepare(self, call: Call) -> Job:
+        """Do the work that doesn't need the model, such as tokenizing. The previous job may still be running."""
 
 
 class Child:
-    """Runs requests in the main thread, while a second thread receives further requests and cancellations."""
+    """Runs requests in the main thread. A second thread receives requests and cancellations, and a third prepares."""
 
     def __init__(self, connection: socket.socket) -> None:
         self._connection = connection
-        self._requests: SimpleQueue[Load | Run] = SimpleQueue()
+        self._preparing = ThreadPoolExecutor(1)
+        self._requests: SimpleQueue[tuple[int, Future[Job]]] = SimpleQueue()
         self._cancelled: dict[int, bool] = {}
         self._dropped: dict[int, set[int]] = {}
         self._runner: Runner
@@ -51,12 +68,12 @@ class Child:
     def serve(self) -> None:
         """Answer requests until the process ends."""
         while True:
-            request = self._requests.get()
+            number, job = self._requests.get()
             try:
-                reply = framed(self._answer(request))
+                reply = framed(self._answer(number, job.result()))
             except Exception as error:  # noqa: BLE001  # reported to the caller
-                reply = framed(Reply(request.number, failure=_failure(error)))
-            del self._cancelled[request.number], self._dropped[request.number]
+                reply = framed(Reply(number, failure=_failure(error), is_fatal=_has_lost_gpu([error])))
+            del job, self._cancelled[number], self._dropped[number]
             self._send(reply)
 
     def receive(self) -> None:
@@ -69,7 +86,7 @@ class Child:
                 if not isinstance(message, Cancel):
                     self._cancelled[message.number] = False
                     self._dropped[message.number] = set()
-                    self._requests.put(message)
+                    self._requests.put((message.number, self._preparing.submit(self._prepare, message)))
                 elif message.index is not None:
                     self._dropped.get(message.number, set()).add(message.index)
                 elif message.number in self._cancelled:
@@ -77,20 +94,34 @@ class Child:
         finally:
             os._exit(0)
 
-    def _answer(self, request: Load | Run) -> Reply:
-        number = request.number
+    def _prepare(self, request: Load | Run) -> Job:
         if isinstance(request, Load):
-            self._runner = pkgutil.resolve_name(request.runner)(**request.arguments)
-            return Reply(number, memory_mib=self._runner.memory_mib)
-        call = Call(
-            request.method,
-            request.inputs,
-            lambda: self._cancelled[number],
-            lambda index, piece: self._send(framed(Reply(number, piece, index=index))),
-            self._dropped[number],
+            return partial(self._load, request)
+        number = request.number
+
+        def emit(index: int, piece: str) -> None:
+            self._send(framed(Reply(number, piece=piece, index=index)))
+
+        def finish(index: int, output: ModelOutput) -> None:
+            if request.ends_early:
+                self._send(framed(Reply(number, early=Output(output), index=index)))
+
+        cancelled = partial(self._cancelled.__getitem__, number)
+        return self._runner.prepare(
+            Call(request.method, request.inputs, cancelled, emit, finish, self._dropped[number])
         )
-        results = [] if call.cancelled() else self._runner.run(call)
-        return Reply(number, results=[_failure(x) if isinstance(x, Exception) else Output(x) for x in results])
+
+    def _load(self, request: Load) -> list[ModelOutput]:
+        self._runner = pkgutil.resolve_name(request.runner)(**request.arguments)
+        return []
+
+    def _answer(self, number: int, job: Job) -> Reply:
+        outcomes = [] if self._cancelled[number] else job()
+        errors = [outcome for outcome in outcomes if isinstance(outcome, Exception)]
+        if errors and _has_lost_gpu(errors):
+            return Reply(number, failure=_failure(errors[0]), is_fatal=True)
+        results = [_failure(outcome) if isinstance(outcome, Exception) else Output(outcome) for outcome in outcomes]
+        return Reply(number, results=results, placement=self._runner.placement())
 
     def _send(self, frame: bytes) -> None:
         try:
@@ -118,6 +149,23 @@ def _exit_with(parent: int) -> None:
     while processes.parent_lives(parent):
         time.sleep(_PARENT_POLL_S)
     os._exit(0)
+
+
+def _has_lost_gpu(errors: Sequence[Exception]) -> bool:
+    """Return whether a CUDA error, such as a device-side assert, has made the GPU unusable for this process.
+
+    Torch raises `AcceleratorError` for most of those. A library may wrap one in any error, so the GPU is asked too.
+    """
+    if any(type(error).__name__ == "AcceleratorError" for error in errors):
+        return True
+    torch = sys.modules.get("torch")
+    if torch is None or not torch.cuda.is_initialized():
+        return False
+    try:
+        torch.cuda.synchronize()
+    except RuntimeError:
+        return True
+    return False
 
 
 def _failure(error: Exception) -> Failure:

@@ -7,14 +7,11 @@ from typing import Any
 
 from wsaios.config.sections.models import ModelConfig
 from wsaios.inference.custom import CustomModel
-from wsaios.inference.worker.child import Call
-from wsaios.kernel.ports.model import ModelOutput
+from wsaios.inference.worker.child import Call, Job
 
 
 class CustomRunner:
     """Implements `Runner` with the class `backend`, whose module is looked for in `folder` first."""
-
-    memory_mib = 0
 
     def __init__(self, backend: str, folder: str, options: dict[str, Any]) -> None:
         sys.path.insert(0, folder)
@@ -23,6 +20,10 @@ class CustomRunner:
         self._loop = asyncio.Runner()
         self._loop.run(self._model.create())
 
-    def run(self, call: Call) -> list[ModelOutput | Exception]:
-        """Call the instance. A stream gets the whole text as one piece."""
-        return self._loop.run((self._model.embed if call.method == "embed" else self._model.generate)(call.inputs))
+    def placement(self) -> None:
+        """Return None, since a class doesn't say where it runs."""
+
+    def prepare(self, call: Call) -> Job:
+        """Return the job that calls the instance. A stream gets the whole text as one piece."""
+        method = self._model.embed if call.method == "embed" else self._model.generate
+        return lambda: self._loop.run(method(call.inputs))

@@ -7,14 +7,14 @@ import os
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Final
 
 import msgspec
 
-from wsaios.inference.backend import Instance
-from wsaios.inference.errors import ModelCrashed, ModelError
+from wsaios.inference.backend import Instance, OnOutput, OnPiece
+from wsaios.inference.errors import ModelCrashed, ModelError, NotStarted
 from wsaios.inference.worker.wire import HEADER_BYTES, Cancel, Failure, Load, Method, Reply, Run, framed
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
@@ -38,12 +38,12 @@ class WorkerModel(Instance):
     """Implements `Model` with a `Runner`, named ``MODULE:CLASS``, in a process of its own. Calls run one at a time."""
 
     def __init__(self, name: str, runner: str, arguments: dict[str, Any]) -> None:
-        self.memory_mib = 0
         self._name = name
         self._load = Load(0, runner, arguments)
         self._numbers = itertools.count(1)
-        self._replies: dict[int, asyncio.Queue[Reply | None]] = {}
+        self._replies: dict[int, asyncio.Queue[Reply | ModelCrashed]] = {}
         self._deadlines: dict[int, asyncio.TimerHandle] = {}
+        self._fatal: Failure | None = None
         self._process: subprocess.Popen[bytes]
         self._group: processes.Group
         self._writer: asyncio.StreamWriter
@@ -52,7 +52,7 @@ class WorkerModel(Instance):
     @property
     def crashed(self) -> bool:
         """Whether the process of a loaded model has ended."""
-        return self._reading.done() or self._process.poll() is not None
+        return self._reading.done() or self._fatal is not None or self._process.poll() is not None
 
     async def load(self) -> None:
         """Start the process and wait until it has loaded the model. Raises `ModelUnavailable` if it cannot."""
@@ -67,13 +67,12 @@ class WorkerModel(Instance):
         self._group = processes.Group(self._process.pid)
         self._reading = asyncio.create_task(self._read(reader))
         try:
-            (reply,) = [message async for message in self._ask(self._load)]
+            await self._outputs(self._load)
         except BaseException as error:
             await self.unload()
             if isinstance(error, ModelError | ModelCrashed):
                 raise ModelUnavailable(self._name, f"loading failed: {error}") from None
             raise
-        self.memory_mib = reply.memory_mib
 
     async def unload(self) -> None:
         """End the process, which returns all its memory."""
@@ -83,36 +82,38 @@ class WorkerModel(Instance):
 
     async def generate(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Generate a text for each input."""
-        return await self._outputs("generate", inputs)
+        return await self._outputs(Run(next(self._numbers), "generate", list(inputs)))
 
-    async def generate_pieces(
-        self, inputs: Sequence[ModelInput], on_piece: Callable[[int, str], bool]
+    async def generate_pieces(self, inputs: Sequence[ModelInput], on_piece: OnPiece) -> list[ModelOutput | Exception]:
+        """Generate all texts together, and pass on each piece as it comes. An unwanted text ends there."""
+        return await self.generate_each(inputs, on_piece, None)
+
+    async def generate_each(
+        self, inputs: Sequence[ModelInput], on_piece: OnPiece | None, on_output: OnOutput | None
     ) -> list[ModelOutput | Exception]:
-        """Generate all texts together, and pass each piece with its input's index to `on_piece` as it comes.
-
-        If that returns False, the input's text ends there.
-        """
-        number = next(self._numbers)
+        """Generate all texts together, and pass on their pieces and the outputs that are ready before the others."""
+        method: Method = "generate" if on_piece is None else "stream"
+        request = Run(next(self._numbers), method, list(inputs), ends_early=on_output is not None)
         texts = [""] * len(inputs)
-        async with aclosing(self._ask(Run(number, "stream", list(inputs)))) as replies:
+        async with aclosing(self._ask(request)) as replies:
             async for reply in replies:
-                if reply.piece is not None:
+                if reply.early is not None and on_output is not None:
+                    on_output(reply.index, _whole(texts[reply.index], reply.early.output))
+                elif reply.piece is not None and on_piece is not None:
                     texts[reply.index] += reply.piece
                     if not on_piece(reply.index, reply.piece):
-                        self._writer.write(framed(Cancel(number, reply.index)))
+                        self._writer.write(framed(Cancel(request.number, reply.index)))
         return [
-            msgspec.structs.replace(output, value=text + output.value)
-            if text and isinstance(output, ModelOutput)
-            else output
+            _whole(text, output) if isinstance(output, ModelOutput) else output
             for text, output in zip(texts, _outputs_of(reply), strict=True)
         ]
 
     async def embed(self, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
         """Compute a vector for each input."""
-        return await self._outputs("embed", inputs)
+        return await self._outputs(Run(next(self._numbers), "embed", list(inputs)))
 
-    async def _outputs(self, method: Method, inputs: Sequence[ModelInput]) -> list[ModelOutput | Exception]:
-        (reply,) = [message async for message in self._ask(Run(next(self._numbers), method, list(inputs)))]
+    async def _outputs(self, request: Load | Run) -> list[ModelOutput | Exception]:
+        (reply,) = [message async for message in self._ask(request)]
         return _outputs_of(reply)
 
     async def _ask(self, request: Load | Run) -> AsyncGenerator[Reply]:
@@ -122,13 +123,13 @@ class WorkerModel(Instance):
         self._writer.write(framed(request))
         replies = self._replies[request.number] = asyncio.Queue()
         try:
-            while (reply := await replies.get()) is not None:
+            while isinstance(reply := await replies.get(), Reply):
                 if reply.failure is not None:
                     raise reply.failure.exception()
                 yield reply
-                if reply.piece is None:
+                if reply.is_last:
                     return
-            raise self._crash()
+            raise reply
         finally:
             if request.number in self._replies and not self._writer.is_closing():
                 self._writer.write(framed(Cancel(request.number)))
@@ -143,8 +144,12 @@ class WorkerModel(Instance):
                 while True:
                     size = int.from_bytes(await reader.readexactly(HEADER_BYTES))
                     reply = decoder.decode(await reader.readexactly(size))
+                    if reply.is_fatal:
+                        self._fatal = reply.failure
+                        return
+                    self.placement = reply.placement or self.placement
                     self._replies[reply.number].put_nowait(reply)
-                    if reply.piece is None:
+                    if reply.is_last:
                         del self._replies[reply.number]
                         if deadline := self._deadlines.pop(reply.number, None):
                             deadline.cancel()
@@ -153,13 +158,17 @@ class WorkerModel(Instance):
             self._writer.close()
             await asyncio.to_thread(self._process.wait)
             while self._replies:
-                self._replies.popitem()[1].put_nowait(None)
+                replies = self._replies.popitem()[1]
+                # Requests run in order, so only the oldest has begun.
+                replies.put_nowait(NotStarted() if self._replies else self._crash())
 
     def _kill(self) -> None:
         if self._process.returncode is None:
             self._group.kill()
 
     def _crash(self) -> ModelCrashed:
+        if self._fatal is not None:
+            return ModelCrashed(f"the model {self._name} left its GPU unusable: {self._fatal.exception()}")
         status = self._process.returncode
         how = f"exited with status {status}" if status >= 0 else f"ended by signal {-status}"
         hint = "; it may have run out of memory" if status == -_SIGKILL else ""
@@ -175,6 +184,11 @@ def _start(descriptor: int) -> subprocess.Popen[bytes]:
         stdout=2,
         **processes.detached(descriptor),
     )
+
+
+def _whole(streamed: str, output: ModelOutput) -> ModelOutput:
+    """Return an output with the text that was streamed before it."""
+    return msgspec.structs.replace(output, value=streamed + output.value) if streamed else output
 
 
 def _outputs_of(reply: Reply) -> list[ModelOutput | Exception]:

@@ -5,6 +5,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from wsaios.inference.errors import InvalidRequest, ModelError
+from wsaios.inference.placement import Placement
 from wsaios.kernel.codec.vectors import from_msgpack, to_msgpack
 from wsaios.kernel.ports.model import ModelInput, ModelOutput, UnusableAnswer
 
@@ -21,11 +22,12 @@ class Load(msgspec.Struct, tag=True):
 
 
 class Run(msgspec.Struct, tag=True):
-    """Call the model."""
+    """Call the model. With `ends_early`, it also sends each output that is ready before the others."""
 
     number: int
     method: Method
     inputs: list[ModelInput]
+    ends_early: bool = False
 
 
 class Cancel(msgspec.Struct, tag=True):
@@ -60,14 +62,24 @@ class Output(msgspec.Struct, tag=True):
 
 
 class Reply(msgspec.Struct):
-    """A piece of the streamed text of input `index`, or else the final reply to request `number`."""
+    """A piece of the streamed text of input `index`, or its `early` output, or else the last reply to `number`.
+
+    After a `failure` that `is_fatal`, the worker can answer nothing more.
+    """
 
     number: int
     piece: str | None = None
+    early: Output | None = None
     results: list[Output | Failure] = []
     failure: Failure | None = None
-    memory_mib: int = 0
+    is_fatal: bool = False
+    placement: Placement | None = None
     index: int = 0
+
+    @property
+    def is_last(self) -> bool:
+        """Whether the request has ended."""
+        return self.piece is None and self.early is None
 
 
 def framed(message: object) -> bytes:

@@ -132,13 +132,14 @@ class InProcessHost(SharedHost):
         plan = self._plan
         registry = self._registry
         (handler,) = (planned for planned in plan.registry.handlers if planned.name == name)
-        size = plan.registry.specs[name].batch_size
+        size: int | None = plan.registry.specs[name].batch_size
         lane = self._row_options.get("lane") if name == plan.request.callee else None
         function = handler.function
         options = handler_options(plan, name)
         # A local model's revision changes with its weights.
         source: object = function
         if isinstance(function, ServedModel):
+            size = function.stated_batch_size
             source = function.config, plan.revisions.get(name), function.backend.key_function
         settings = (source, options, size, lane)
         if self._is_added(name) and self._added.handlers[name][1] == settings:

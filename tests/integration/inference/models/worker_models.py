@@ -1,9 +1,15 @@
-"""A model for tests of worker processes."""
+"""Models for tests of worker processes."""
 
+import json
 import os
 import time
+from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from wsaios.inference.placement import Placement
+from wsaios.kernel.ports.model import ModelOutput
 from wsaios.system import processes
 
 
@@ -27,3 +33,44 @@ class Obedient:
             while not Path("go").exists():
                 time.sleep(0.01)
         return os.getpid()
+
+
+class AcceleratorError(RuntimeError):
+    """Has the name of torch's error."""
+
+
+class OnFakeGpu:
+    """A `Runner` that writes down its calls, and echoes each prompt. It answers those that start with "wait" last."""
+
+    def __init__(self, name, **placement):
+        self._name = name
+        self._placement = Placement(**{"device": "cuda:0", "dtype": "bfloat16", "memory_mib": 100} | placement)
+        self._is_lost = False
+
+    def placement(self):
+        return self._placement
+
+    def prepare(self, call):
+        self._note("prepare", call)
+        return partial(self._run, call)
+
+    def _run(self, call):
+        self._note("run", call)
+        texts = [given.text.partition("\n")[0] for given in call.inputs]
+        outputs = [ModelOutput(text, "stop", 2, 3) for text in texts]
+        for at, text in enumerate(texts):
+            if text.startswith("grow"):
+                self._placement = replace(self._placement, memory_mib=150)
+            if not text.startswith("wait"):
+                call.finish(at, outputs[at])
+        if any(text.startswith("wait") for text in texts):
+            while not (Path("go").exists() or call.cancelled()):
+                time.sleep(0.01)
+        self._is_lost |= "wait, then assert" in texts
+        if self._is_lost:
+            raise AcceleratorError("CUDA error: device-side assert triggered")
+        return outputs
+
+    def _note(self, event, call):
+        with Path(f"{self._name}.{event}").open("a") as file:
+            print(json.dumps([given.text for given in call.inputs]), file=file)

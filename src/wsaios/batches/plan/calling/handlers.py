@@ -265,4 +265,7 @@ def limit_options(request: BatchRequest, models: Models) -> dict[str, Any]:
         running = served.running
     rates = None if request.rate is None else {REQUESTS: rate_of(option("rate"), request.rate)}
     of_handler(request.callee, running, rates, request.learn)
-    return {"running": running, "rates": rates, "learn": request.learn}
+    options = {"rates": rates, "learn": request.learn}
+    # Without a limit from the user, a local model's device may choose one.
+    is_left_to_model = served is not None and request.running is None and running == served.running
+    return options if is_left_to_model else options | {"running": running}

@@ -1,0 +1,145 @@
+"""Generation in batches, compared with transformers' own `generate` on one prompt at a time."""
+
+# ruff: noqa: PLC0415, SLF001  # most tests run without torch; these count the passes of the model
+
+import math
+import random
+from collections import Counter
+
+import pytest
+
+from tests.integration.inference.models.backend import question
+from tests.integration.inference.models.tiny_models import SHAPES, VOCABULARY, load_generator, run, save_model, text_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.timeout(400)]
+LIMITS = [3, 14, 1, 7, 7, 20, 2, 5, 11, 4]
+
+
+@pytest.fixture(autouse=True)
+def one_thread(monkeypatch):
+    import torch
+
+    monkeypatch.setenv("OMP_NUM_THREADS", "1")
+    torch.set_num_threads(1)
+
+
+def prompts_of(prefix_length, lengths=(5, 40, 2, 9, 9, 17, 90, 3, 60, 33)):
+    chance = random.Random(0)
+    prefix = chance.choices(range(3, VOCABULARY), k=prefix_length)
+    return [prefix + chance.choices(range(3, VOCABULARY), k=length) for length in lengths]
+
+
+def alone(model, prompt, limit):
+    import torch
+
+    tokens = torch.tensor([prompt])
+    output = model.generate(input_ids=tokens, attention_mask=torch.ones_like(tokens), max_new_tokens=limit)
+    return text_of(output[0, -limit:].tolist())
+
+
+def assert_same_as_alone(folder, model, prompts):
+    inputs = [question(text_of(prompt), max_tokens=limit) for prompt, limit in zip(prompts, LIMITS, strict=True)]
+    answers = [output.value for output in run(load_generator(folder), inputs)]
+    assert answers == [alone(model, prompt, limit) for prompt, limit in zip(prompts, LIMITS, strict=True)]
+    assert len(set(" ".join(answers).split())) > 5, "a model that repeats one token would hide faults"
+
+
+@pytest.mark.parametrize("architecture", SHAPES)
+def test_rows_that_end_at_different_times_get_the_answers_that_they_get_alone(tmp_path, architecture):
+    model = save_model(tmp_path, architecture, repetition_penalty=1.3 if architecture in {"llama", "t5"} else None)
+    assert_same_as_alone(tmp_path, model, prompts_of(12))
+
+
+@pytest.mark.parametrize(
+    "prompts",
+    [
+        prompts_of(0),
+        prompts_of(12, [0] * 10),
+        prompts_of(12, [0, 1, 2, 200, 1] * 2),
+        prompts_of(0, [1, 2, 50, 4, 5] * 2),
+    ],
+    ids=["no prefix", "all equal", "only the prefix", "one token"],
+)
+def test_any_prompts_can_share_a_cache(tmp_path, prompts):
+    assert_same_as_alone(tmp_path, save_model(tmp_path, "llama"), prompts)
+
+
+@pytest.mark.parametrize(
+    "setting", [{"use_cache": False}, {"cache_implementation": "static"}, {"begin_suppress_tokens": list(range(100))}]
+)
+def test_a_model_that_cannot_resume_keeps_its_own_settings(tmp_path, setting):
+    assert_same_as_alone(tmp_path, save_model(tmp_path, "llama", **setting), prompts_of(12))
+
+
+@pytest.mark.parametrize("architecture", ["llama", "gpt2", "t5"])
+def test_a_finished_row_is_reported_at_once_and_takes_no_more_work(tmp_path, architecture):
+    save_model(tmp_path, architecture)
+    generator = load_generator(tmp_path)
+    events = []
+    generator._model.register_forward_hook(lambda _model, _inputs, output: events.append(len(output.logits)))
+    inputs = [question("5 6", max_tokens=limit) for limit in (4, 1, 2)]
+    outputs = run(generator, inputs, finish=lambda at, output: events.append((at, output)))
+    assert events[-7:] == [3, (1, outputs[1]), 2, (2, outputs[2]), 1, 1, (0, outputs[0])]
+
+
+def test_a_shared_prefix_is_read_once_and_little_padding_at_all(tmp_path):
+    save_model(tmp_path, "llama")
+    generator = load_generator(tmp_path)
+    read = []
+    generator._model.get_input_embeddings().register_forward_hook(lambda _, inputs, __: read.append(inputs[0].numel()))
+    lengths = [4, 5, 6, 7, 300]
+    run(generator, [question(text_of(prompt), max_tokens=1) for prompt in prompts_of(50, lengths)])
+    assert sum(read) == 50 + 4 * 7 + 300
+
+
+@pytest.mark.parametrize("params", [{}, {"top_k": 3}, {"top_p": 0.6}, {"top_k": 4, "top_p": 0.7}], ids=str)
+def test_tokens_are_drawn_with_the_probabilities_that_transformers_gives_them(tmp_path, params):
+    import torch
+
+    model = save_model(tmp_path, "llama")
+    settings = {"do_sample": True, "temperature": 1.5, "top_k": 0, **params}
+    own = model.generate(
+        torch.tensor([[5, 6]]), max_new_tokens=1, output_scores=True, return_dict_in_generate=True, **settings
+    )
+    expected = own.scores[0][0].softmax(-1).tolist()
+    generator = load_generator(tmp_path)
+    torch.manual_seed(0)
+    # Half of the rows have seeds, and draw in another way.
+    seeds = [*range(1000)] + [None] * 1000
+    inputs = [question("5 6", max_tokens=1, temperature=1.5, seed=seed, **params) for seed in seeds]
+    counts = Counter(int(output.value) for output in run(generator, inputs))
+    assert all(expected[token] > 0 for token in counts)
+    for token, share in enumerate(expected):
+        assert counts[token] == pytest.approx(2000 * share, abs=4 * math.sqrt(2000 * share) + 1)
+
+
+def test_a_row_keeps_its_seed_its_penalty_and_its_logprobs_while_others_leave(tmp_path):
+    save_model(tmp_path, "llama")
+    generator = load_generator(tmp_path)
+    special = [
+        question("5 6 7", max_tokens=12, temperature=2, top_k=50, seed=1),
+        question("5 6 7", max_tokens=12, temperature=2, top_k=50, seed=2, logprobs=True, top_logprobs=1),
+        question("8 9", max_tokens=12, frequency_penalty=-2, presence_penalty=-2, logprobs=True, top_logprobs=3),
+        question("8 9", max_tokens=12),
+    ]
+    others = [question("9 8 7 6", max_tokens=limit, temperature=2, top_k=50) for limit in (1, 3, 6)]
+    together = run(generator, others + special)[len(others) :]
+    assert len({output.value for output in together}) == len(special)
+    for given, output in zip(special, together, strict=True):
+        (single,) = run(generator, [given])
+        assert output.value == single.value
+        assert logprobs_in(output) == pytest.approx(logprobs_in(single), abs=1e-3)
+    assert [len(logprobs_in(output)) for output in together] == [0, 12 * 2, 12 * 4, 0]
+
+
+def logprobs_in(output):
+    entries = output.logprobs["content"] if output.logprobs else []
+    return [token["logprob"] for entry in entries for token in (entry, *entry["top_logprobs"])]
+
+
+def test_scores_that_are_not_numbers_give_no_answer(tmp_path):
+    save_model(tmp_path, "llama")
+    generator = load_generator(tmp_path)
+    generator._model.lm_head.weight.data[7] = math.nan
+    with pytest.raises(FloatingPointError, match="dtype=float32"):
+        run(generator, [question("5 6", temperature=1)])
