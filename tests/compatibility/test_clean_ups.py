@@ -1,10 +1,6 @@
-"""Durable functions are cancelled across an upgrade, and on workers one release apart. It needs the history in Git."""
+"""Durable functions are cancelled on workers one release apart. It needs the history in Git."""
 
-import asyncio
-import os
 import secrets
-import subprocess
-import sys
 
 import pytest
 
@@ -14,7 +10,7 @@ from tests.integration.engines.durable.conftest import suspended
 from tests.integration.engines.durable.helpers import has_step
 from tests.servers.redis import served_redis
 from tests.servers.wsaios_serve import Served
-from wsaios import AsyncClient, Scheduler
+from wsaios import AsyncClient
 
 pytestmark = pytest.mark.slow
 BOOKINGS = """
@@ -39,32 +35,6 @@ async def book(context, waits: bool):
 """
 BOOK = "bookings:book"
 HANDLERS = ("--handler", BOOK, "--handler", "bookings:free")
-FAILING_CLEAN_UP = """
-import asyncio, sys
-from wsaios import Context, Scheduler
-
-scheduler = Scheduler(sys.argv[1])
-
-@scheduler.handler()
-async def book(context: Context):
-    try:
-        await context.step("hold", int)
-        await asyncio.Event().wait()
-    finally:
-        await context.step("free", int, "no number")
-
-async def main():
-    async with scheduler:
-        task = await scheduler.submit("book")
-        while not await task.steps():
-            await asyncio.sleep(0.05)
-        await task.cancel(reason="no payment")
-        while not (await task.status()).unfinished_clean_up:
-            await asyncio.sleep(0.05)
-        print(task.id)
-
-asyncio.run(main())
-"""
 
 
 @pytest.fixture(scope="module")
@@ -110,15 +80,3 @@ async def test_a_new_worker_does_the_same_for_the_previous_scheduler(cluster, pr
         async with AsyncClient(cluster.ledger) as client:
             await cancel_two_and_pay_one(client)
     assert cluster.calls() == ["hold", "undo", "hold", "undo", "hold"]
-
-
-@pytest.mark.parametrize("database", ["sqlite", "postgres"])
-async def test_the_record_of_an_unfinished_clean_up_is_in_the_history_of_its_task(request, tmp_path, database):
-    url = f"sqlite:///{tmp_path}/work.db" if database == "sqlite" else request.getfixturevalue("postgres").fresh()
-    (tmp_path / "release").mkdir()
-    environment = os.environ | environment_of("0.16.0", tmp_path / "release")
-    command = [sys.executable, "-c", FAILING_CLEAN_UP, url]
-    printed = await asyncio.to_thread(subprocess.check_output, command, env=environment, text=True, timeout=100)
-    async with Scheduler(url) as scheduler:
-        *_, cancellation = await scheduler.history(printed.strip())
-    assert cancellation.reason.startswith("no payment; its clean-up didn't finish: its clean-up raised an exception")

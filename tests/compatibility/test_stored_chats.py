@@ -61,3 +61,8 @@ async def test_a_failed_undo_can_be_replayed(scheduler, effects):
     await scheduler.replay(undo.id)
     await scheduler.result(undo.id, timeout_s=TIMEOUT_S)
     assert effects == ["freed undo_failed"]
+
+
+async def test_the_record_of_an_unfinished_clean_up_is_in_the_history_of_its_task(scheduler, ids):
+    *_, cancellation = await scheduler.history(ids["unfinished_clean_up"])
+    assert cancellation.reason.startswith("cancelled; its clean-up didn't finish: its clean-up raised an exception")

@@ -436,17 +436,30 @@ def test_a_command_takes_its_ledger_back_after_a_step_has_changed_the_working_di
     first.end()
 
 
-@pytest.mark.parametrize("earlier_leads", [True, False])
+@pytest.fixture
+def earlier(terminal, tmp_path):
+    """The same terminal, with the previous release."""
+    other = copy(terminal)
+    other.environment = terminal.environment | environment_of(PREVIOUS, tmp_path / "release")
+    return other
+
+
 @pytest.mark.regression
-def test_commands_without_python_steps_share_a_ledger_with_the_previous_release(terminal, tmp_path, earlier_leads):
-    earlier = copy(terminal)
-    earlier.environment = terminal.environment | environment_of(PREVIOUS, tmp_path / "release")
-    first, second = (earlier, terminal) if earlier_leads else (terminal, earlier)
-    start_waiting(first, "first", {"id": "approval"} | APPROVAL)
+def test_commands_without_python_steps_join_the_previous_release(terminal, earlier):
+    start_waiting(earlier, "first", {"id": "approval"} | APPROVAL)
     steps = {"id": "ask", "model": "chat", "args": {"prompt": "hello"}}, {"id": "program", "command": ["true"]}
-    second.run(*batch(terminal, ["row"]))
-    assert "joined" in second.run(*define("second", *steps)).err
+    terminal.run(*batch(terminal, ["row"]))
+    assert "joined" in terminal.run(*define("second", *steps)).err
     assert terminal.bought == ["row", "hello"]
+
+
+@pytest.mark.regression
+def test_the_previous_releases_batch_joins_but_its_workflow_refuses_the_newer_schema(terminal, earlier):
+    start_waiting(terminal, "first", {"id": "approval"} | APPROVAL)
+    earlier.run(*batch(terminal, ["row"]))
+    refused = earlier.run(*define("second", {"id": "ask", "model": "chat", "args": {"prompt": "hello"}}), status=2)
+    assert refused.json["error"]["type"] == "LedgerTooNew"
+    assert terminal.bought == ["row"]
 
 
 @pytest.mark.regression
@@ -487,9 +500,7 @@ def test_the_leader_imports_a_joined_runs_function_for_a_batch_and_for_queued_wo
 
 
 @pytest.mark.regression
-def test_a_command_that_cannot_join_the_previous_release_does_not_migrate_its_ledger(terminal, tmp_path):
-    earlier = copy(terminal)
-    earlier.environment = terminal.environment | environment_of(PREVIOUS, tmp_path / "release")
+def test_a_command_that_cannot_join_the_previous_release_does_not_migrate_its_ledger(terminal, earlier):
     first = start_waiting(earlier, "first", QUOTE | APPROVAL)
     Path("price").write_text("25")
     assert result_of(terminal.start(*define("joined", QUOTE))) == {"quote": "25"}
