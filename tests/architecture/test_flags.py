@@ -20,6 +20,7 @@ OF_OTHER_PROGRAMS = {
 }
 # A whole command line to run in a shell is the same for every front end.
 IN_COMMAND_LINES = {
+    "batches/costs/other_readings.py": {"--out"},
     "batches/hosts/driver.py": {"--data"},
     "batches/results/part_notes.py": {"--parts", "--out"},
     "definitions/workflow/shape.py": {"--split"},

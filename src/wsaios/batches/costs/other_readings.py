@@ -77,11 +77,15 @@ def _given_options(meta: Mapping[str, Any]) -> dict[str, Any]:
 
 
 async def unfinished_work(plan: BatchPlan, batch: BatchView, ask: Ask) -> BatchView | None:
-    """Return the batch if it is unfinished, or else an unfinished one under the same cap: a fold or a later round."""
+    """Return what is unfinished under a batch's cap: the batch itself, one of its folds, or a later round.
+
+    A batch counts as unfinished until all its folds have been run.
+    """
     if not batch.finished:
         return batch
     if plan.request.folds is None and not plan.is_round:
         return None
+    folds = 0
     async for later in sealed_batches(ask):
         if later.id == batch.id:
             break
@@ -89,7 +93,9 @@ async def unfinished_work(plan: BatchPlan, batch: BatchView, ask: Ask) -> BatchV
         is_round = plan.is_round and "sample" in later.meta and later.meta.get("digest") == batch.meta["digest"]
         if (is_fold or is_round) and not later.finished:
             return later
-    return None
+        if is_fold:
+            folds += 1
+    return batch if folds < (plan.request.folds or 0) else None
 
 
 def is_replaceable(plan: BatchPlan, finished: BatchView) -> bool:

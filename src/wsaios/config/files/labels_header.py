@@ -35,11 +35,6 @@ class NamedColumns(NamedTuple):
     label: int
     descriptions: Sequence[int]
 
-    @property
-    def has_description(self) -> bool:
-        """Whether a column is named ``description``."""
-        return "description" in map(str.lower, self.cells)
-
     def label_in(self, row: Sequence[str]) -> tuple[str, str]:
         """Return the label of a row below the header, and its description."""
         by_column = dict(enumerate(row))

@@ -21,6 +21,7 @@ from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.tables import detection
 from wsaios.tables.documents.document import Document
 from wsaios.tables.formats import extra_rows
+from wsaios.tables.source import InputTable
 
 ASK = ("--model", "chat", "--prompt", "{text}")
 RUN = ("batch", "run", "in.csv", "--id", "id", "--out", "out.jsonl")
@@ -220,15 +221,27 @@ def test_a_batch_that_sent_whole_floats_is_refused(provider):
     assert provider.prompts == ["a5", "a5.0", "b", "c3"]
 
 
-def test_a_finished_batch_is_refused_while_one_of_its_folds_is_unfinished(provider):
+@pytest.mark.parametrize("max_cost, paid", [(0.05, 4), (0.07, 5)], ids=["in a fold", "between two folds"])
+def test_a_finished_batch_is_refused_until_its_folds_have_run(provider, max_cost, paid):
     provider.script = lambda _: chat("1")
     write({"examples.csv": "text,label\ndear,1\nrude,2\ncheap,1\nkind,2\n"})
-    options = {"examples": "examples.csv", "folds": 2}
+    options = {"examples": "examples.csv", "folds": 2, "max_cost": max_cost}
     with guessing("cp1251"), pytest.raises(wsaios.BatchStopped):
-        ask(max_cost=0.05, **options)
-    with pytest.raises(InvalidInput, match=f"batch resume {newest_batch()}"):
-        ask(max_cost=0.05, **options)
-    assert len(provider.requests) == 4
+        ask(**options)
+    with pytest.raises(InvalidInput, match="now reads differently") as refused:
+        ask(**options)
+    assert (f"batch resume {newest_batch()}" in str(refused.value)) is (paid == 4)
+    assert len(provider.requests) == paid
+
+
+def test_a_batch_whose_folds_have_all_run_is_replaced(provider):
+    provider.script = lambda _: chat("1")
+    write({"examples.csv": "text,label\ndear,1\nrude,2\ncheap,1\nkind,2\n"})
+    with guessing("cp1251"):
+        ask(examples="examples.csv", folds=2)
+    provider.requests.clear()
+    ask(examples="examples.csv", folds=2)
+    assert len(provider.requests) == 2
 
 
 @pytest.mark.parametrize("max_cost, paid", [(0.01, 1), (0.05, 4)], ids=["in its first batch", "in a later one"])
@@ -286,6 +299,14 @@ def test_an_export_takes_no_ids_from_a_file_that_now_has_other_rows(command, han
         command(*RUN, *handler)
     ids = ["b", "c"] if handler is ASK else [None, None]  # the ledger has a model's ids
     assert exported(command) == list(zip(ids, ["TWO", "THREE"], strict=True))
+
+
+def test_an_export_of_the_first_rows_notices_that_one_is_now_left_out(command):
+    write({"in.csv": "id,text\na,one\n,\nb,two\nc,three\n"})
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(InputTable, "reading", lambda _: None)  # as if the empty row had been one of its rows
+        command(*RUN, "--handler", LOGGED, "--limit", "2")
+    assert [row_id for row_id, _ in exported(command)] == [None, None]
 
 
 FLOW = ("workflow", "run", "flow.json", "--input-file", "rows=in.csv")

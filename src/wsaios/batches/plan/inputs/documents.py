@@ -47,12 +47,6 @@ class DocumentAttachments(Attachments):
         super().__init__(columns, table.name, folders, limit_bytes)
         self._table = table
         self._prompt_has_text = TEXT_COLUMN in map(folded, prompt_columns)
-        self._fingerprint: list[str] = []
-
-    def fingerprint(self) -> list[str]:
-        """Return the fingerprint of the batch's key. Files that earlier texts attach afterwards do not change it."""
-        self._fingerprint = self._fingerprint or super().fingerprint()
-        return self._fingerprint
 
     def attach(
         self, row: Row, arguments: dict[str, Any], findings: Findings | None, *, with_names: bool
