@@ -1,5 +1,6 @@
 """The context managers that `Context.on_cancel` and `BlockingContext.on_cancel` return."""
 
+import asyncio
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -8,7 +9,7 @@ from wsaios.engines.invoke.signatures.result_types import Arguments, NameOrFunct
 
 if TYPE_CHECKING:
     from wsaios.engines.invoke.durable.journal import Journal
-    from wsaios.kernel.functions.durable import StepRecord
+    from wsaios.engines.invoke.durable.open_blocks import Block
 
 
 class _Block:
@@ -17,7 +18,7 @@ class _Block:
     ``on_cancel(…)`` looks as if it registered a callback, and nothing else would show that it has stored nothing.
     """
 
-    _undo: StepRecord
+    _block: Block
 
     def __init__(
         self, journal: Journal, name: str, handler: NameOrFunction, arguments: Arguments, options: Mapping[str, Any]
@@ -41,7 +42,7 @@ class _Block:
         raise self._journal.misused_undo()
 
     async def _open(self) -> None:
-        self._undo = await self._journal.open_undo(self._name, self._handler, self._arguments, self._options)
+        self._block = await self._journal.open_undo(self._name, self._handler, self._arguments, self._options)
 
 
 class UndoBlock(_Block):
@@ -50,10 +51,17 @@ class UndoBlock(_Block):
     async def __aenter__(self) -> None:
         self._is_used = True
         await self._open()
+        self._block.task = asyncio.current_task()
+        self._block.begin()
 
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        self._block.end()
         if error_type is None:
-            await self._journal.close_undo(self._undo)
+            await self._journal.close_undo(self._block)
+        elif issubclass(error_type, asyncio.CancelledError):
+            self._journal.blocks.cancel(self._block)
+        else:
+            self._journal.blocks.leave(self._block)
 
     def __enter__(self) -> NoReturn:
         self._refuse()
@@ -68,7 +76,11 @@ class BlockingUndoBlock(_Block):
     def __enter__(self) -> None:
         self._is_used = True
         run_blocking(self._open())
+        self._block.begin()
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        self._block.end()
         if error_type is None:
-            run_blocking(self._journal.close_undo(self._undo))
+            run_blocking(self._journal.close_undo(self._block))
+        else:
+            self._journal.blocks.leave(self._block)

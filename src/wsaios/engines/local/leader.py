@@ -12,6 +12,7 @@ from wsaios.engines.invoke.execution import Execution
 from wsaios.engines.invoke.leader import Leader
 from wsaios.engines.local.blocked_calls import BlockedCalls
 from wsaios.engines.local.coroutine_lane import CoroutineLane
+from wsaios.engines.local.open_undos import follow_undos
 from wsaios.engines.local.parking import ParkedCalls
 from wsaios.engines.local.plain_waits import PlainWaits
 from wsaios.engines.local.tracker import Tracker
@@ -53,6 +54,7 @@ class LocalLeader(Leader):
             return refusal
         future = asyncio.run_coroutine_threadsafe(self._answer(attempts, request), self._tracker.loop)
         self._parking.follow(request, future)
+        follow_undos(self._tracker, request, future)
         run = self._blocked_by(attempts, request)
         if run is None or keeps_slot:
             return future

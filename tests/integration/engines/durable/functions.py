@@ -3,6 +3,7 @@
 import asyncio
 import os
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from wsaios import Context, Scheduler
@@ -54,6 +55,20 @@ async def book(log: str, wait: str, context: Context):
             await context.step("free", effect, log, "a stopped call has begun a step")
 
 
+async def hold_slowly(log: str):
+    effect(log, "asked")
+    await asyncio.sleep(2.5)
+    effect(log, "held")
+
+
+async def reserve(log: str, gives_up: bool, context: Context):
+    """Hold something for longer than a process pool usually waits for a cancelled call."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(2 if gives_up else None), context.on_cancel("undo", "undo", {"log": log}):
+            await context.step("hold", hold_slowly, log)
+            await context.wait_for("paid")
+
+
 async def undo(log: str):
     effect(log, "undone")
 
@@ -67,6 +82,7 @@ def register(scheduler, **options):
     scheduler.add_handler("read", read, **options)
     scheduler.add_handler("undo", undo, **options)
     scheduler.add_handler("book", book, **options)
+    scheduler.add_handler("reserve", reserve, **options)
     return scheduler
 
 

@@ -52,7 +52,20 @@ async def check_undo(scheduler, log, wait):
     assert log.read_text().splitlines() == ["undone"]
 
 
+async def check_undo_waits_for_its_step(scheduler, log, *, gives_up):
+    task = await scheduler.submit("reserve", {"log": str(log), "gives_up": gives_up})
+    if gives_up:
+        await task.result(60)
+    else:
+        await eventually(log.exists)
+        await task.cancel()
+        await has_step(task, "undo")
+    assert log.read_text().splitlines() == ["asked", "held", "undone"]
+
+
 async def check_undos(scheduler, folder):
+    await check_undo_waits_for_its_step(scheduler, folder / "cancelled", gives_up=False)
+    await check_undo_waits_for_its_step(scheduler, folder / "given up", gives_up=True)
     await asyncio.gather(*(check_undo(scheduler, folder / wait, wait) for wait in ("event", "child")))
 
 
@@ -66,7 +79,7 @@ async def test_a_function_and_its_children_share_a_process_lane_with_one_slot(tm
 async def test_a_function_and_its_children_share_a_celery_worker_with_one_slot(tmp_path):
     (tmp_path / "redis").mkdir()
     with served_redis(tmp_path / "redis") as redis, Cluster(tmp_path, redis.url, f"l{secrets.token_hex(3)}") as cluster:
-        cluster.configure('handlers = ["refund", "double", "book", "read", "undo"]\n')
+        cluster.configure('handlers = ["refund", "double", "book", "read", "undo", "reserve"]\n')
         shutil.copy(functions.__file__, cluster.away)
         cluster.worker("--app", "functions:app", "--slots", 1)
         async with cluster.scheduler() as scheduler:

@@ -8,7 +8,7 @@ import os
 from datetime import UTC, datetime, timedelta
 
 from tests.polling import eventually
-from wsaios import Context, Scheduler
+from wsaios import Context, GiveUp, Scheduler
 from wsaios.clients import durable, step
 from wsaios.kernel.batches.stored_text import StoredText
 from wsaios.kernel.ids import decode
@@ -43,9 +43,11 @@ async def order(context: Context, text: str) -> str:
     return text
 
 
-async def reserve(context: Context, text: str) -> None:
+async def undone(context: Context, text: str, gives_up: bool = False) -> None:
     async with context.on_cancel(f"release {text}", "fail", {"text": text}):
         await context.step("reserve", lambda: text)
+        if gives_up:
+            raise GiveUp(text)
         await asyncio.Event().wait()
 
 
@@ -72,7 +74,7 @@ class Silent:
 
 def build(url=None):
     scheduler = Scheduler(url, keep_requests=True, grace_s=0)
-    for handler in (echo, hold, order, reserve, support, score):
+    for handler in (echo, hold, order, undone, support, score):
         scheduler.add_handler(handler.__name__, handler)
     scheduler.add_handler("fail", fail, max_attempts=1)
     price = {"input": 1000, "output": 1000}
@@ -104,7 +106,9 @@ async def add_tasks(client, tenant, word):
     waiting = await client.submit("order", text, tenant=tenant, order_key=word, max_cost=100)
     await open_wait(waiting)
     await waiting.signal("unawaited", word)
-    cancelled = await client.submit("reserve", text, tenant=tenant)
+    with_open_undo = await client.submit("undone", text | {"gives_up": True}, tenant=tenant)
+    await eventually(with_open_undo.status, lambda status: status.has_open_undos)
+    cancelled = await client.submit("undone", text, tenant=tenant)
     await eventually(cancelled.steps)
     await client.cancel(cancelled.id, reason=word)
     await eventually(cancelled.steps, lambda steps: steps[0].state == "failed")

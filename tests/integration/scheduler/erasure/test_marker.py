@@ -22,8 +22,8 @@ SHARED = """
 ONLY_IDS_AND_DIGESTS = "durable.late numbered_batches openai.batch_keys replaced_batches responses written_files"
 STAYING = set(f"{KEPT_ON_PURPOSE} {SHARED} {ONLY_IDS_AND_DIGESTS}".split())
 SHORT_LIVED = """
-    erasures openai.cancels openai.unfinished_files provider_batch.answers provider_batch.rows run_traces
-    transient_results
+    durable.unfinished erasures openai.cancels openai.unfinished_files provider_batch.answers provider_batch.rows
+    run_traces transient_results
 """
 """These are erased, but the customers have none at the moment of the erasure."""
 

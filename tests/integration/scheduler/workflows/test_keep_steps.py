@@ -173,7 +173,7 @@ async def test_a_function_does_not_continue_beside_its_running_undo(scheduler, s
     run, _ = await failed_beside(scheduler, shop, "undoes")
     await eventually(lambda: "refund" in shop.names)
     shop.is_broken = False
-    with pytest.raises(errors.NotPossible, match="its clean-up ran the step 'refund'"):
+    with pytest.raises(errors.NotPossible, match="its undo 'refund' has been started"):
         await run.retry(keep_steps=True)
     shop.refund_may_end.set()
 

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 
-from wsaios import ModelOutput, Scheduler
+from wsaios import GiveUp, ModelOutput, Scheduler
 
 scheduler = Scheduler(grace_s=0.1, config="wsaios.toml")
 SEEN = set()
@@ -66,9 +66,11 @@ async def release(name: str):
 
 
 @scheduler.handler(max_attempts=1)
-async def book(name: str, context):
+async def book(name: str, context, gives_up: bool = False):
     async with context.on_cancel("release", release, {"name": name}):
         await context.step("hold", CHARGES.append, name)
+        if gives_up:
+            raise GiveUp("nobody has paid")
         await asyncio.Event().wait()
 
 

@@ -167,3 +167,19 @@ def test_a_failed_undo_is_listed(served, page, chinese):
     expect(failed_undo).to_have_count(0)
     listed = run(served, "task", "list", "--handler", "release")
     assert re.search(rf"{replay[-1]} +succeeded +release .* undo of {booking}", listed)
+
+
+@pytest.mark.parametrize("chinese", [False, True])
+def test_the_undos_of_a_failed_task_can_be_run_from_its_page(served, page, chinese):
+    key = served.new_key(unique(), "operator")
+    http = served.client(key)
+    booking = submit(http, "book", {"name": unique(), "gives_up": True})
+    until(lambda: ok(http.get(f"/tasks/{booking}"))["has_open_undos"])
+    t = open_page(page, key, "#/", chinese=chinese)
+    listed = entry(page, "open_undos")
+    expect(listed).to_contain_text("book 有 1 个失败的任务" if chinese else "book has 1 task that failed with open")
+    expect(listed.locator("code").first).to_have_text(f"wsaios task cancel {booking}")
+    listed.get_by_role("link", name=booking).click()
+    page.get_by_role("button", name=t("Run the undos")).click()
+    until(lambda: ok(http.get(f"/tasks/{booking}/steps"))["items"][0]["child"])
+    expect(page.get_by_role("button", name=t("Run the undos"))).to_have_count(0)

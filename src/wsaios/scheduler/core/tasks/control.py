@@ -317,6 +317,8 @@ class TaskControl:
                 self._table.ask(ById((event.scope.number,)), partial(self.act_on_loaded_task, event))
             else:
                 self._replay_one(event, answer.outcomes[0])
+        elif answer.outcomes and event.verb == "cancel" and may_have_left_undos(answer.outcomes[0]):
+            self._table.listener.cancel_failed_function(event, answer.outcomes[0])
         elif answer.outcomes or event.scope.number in self._table.ended_now:
             state = answer.outcomes[0].state if answer.outcomes else self._table.ended_now[event.scope.number]
             self._table.reply(event.token, error=NotPossible(event.verb, name, State(state).word, "it has ended"))
@@ -411,6 +413,8 @@ class TaskControl:
         table = self._table
         if outcome.id in table.tasks or table.shards.get(outcome.shard) is None:
             return State.READY
+        if may_have_left_undos(outcome):
+            table.listener.failed_function_replayed(outcome)
         task = table.replay(outcome)
         if task.state == State.READY:
             table.executor.offer(task, table.shards[task.shard])
@@ -591,6 +595,11 @@ class TaskControl:
 def may_replay(outcome: Outcome) -> bool:
     """Return whether a finished task can be replayed by its id."""
     return outcome.state in _REPLAYABLE and not (outcome.body.is_step or _has_unmet_dependencies(outcome))
+
+
+def may_have_left_undos(outcome: Outcome) -> bool:
+    """Return whether a task is a function that has failed or was lost after opening an undo."""
+    return outcome.state in _FAILED_OR_LOST and outcome.body.durable is not None and outcome.body.durable.undos > 0
 
 
 def may_repeat_lost(outcome: Outcome) -> bool:

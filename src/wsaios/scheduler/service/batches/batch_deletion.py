@@ -75,11 +75,15 @@ class BatchDeletion:
         return [int(record.key.partition("/")[2]) for record in records]
 
     async def _wait_for_undos(self, batch_id: int) -> None:
-        """Wait until the cancelled functions in and below a batch have submitted their undos."""
+        """Wait until the functions in and below a batch have submitted their undos. A failed one never would."""
         for _ in range(round(_UNDOS_WAIT_S / _POLL_S)):
             own_keys = [kept_key(task, task) for task in await self._protecting_tasks(batch_id)]
-            if not own_keys or not await self._records.get(KEPT, own_keys):
+            if not own_keys or not (kept := await self._records.get(KEPT, own_keys)):
                 return
+            status = await self._inspector.status(int(kept[0].key.partition("/")[0]))
+            if status.has_open_undos:
+                state = f"needed for the open undos of the failed task {status.id}"
+                raise NotPossible("delete", encode(batch_id, "batch"), state, "cancel that task, or replay it")
             await asyncio.sleep(_POLL_S)
         state = "needed for the undos of cancelled functions that are still running"
         raise NotPossible("delete", encode(batch_id, "batch"), state, "try again when they have ended")

@@ -157,6 +157,13 @@ async function stepsAndWaits(task) {
   return { steps, waits: isWaiting ? await items("/waits", { task: task.id }) : [] };
 }
 
+const runUndosButton = (path) =>
+  action(t("Run the undos"), `${path}/cancel`, {
+    question: t("Undo the work of this failed task?"),
+    kind: "danger",
+    role: "submitter",
+  });
+
 export function taskPage({ root, id, signal }) {
   const path = `/tasks/${id}`;
   const top = h("div");
@@ -192,7 +199,10 @@ export function taskPage({ root, id, signal }) {
     ]);
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at
-      ? task.replayable && action(t("Replay"), `${path}/replay`, { question: replayQuestion(task) })
+      ? [
+          task.replayable && action(t("Replay"), `${path}/replay`, { question: replayQuestion(task) }),
+          task.has_open_undos && runUndosButton(path),
+        ]
       : controls(path, task.state === "paused", task.tenant);
     if (!root.childElementCount)
       root.append(top, transcript.notice, approvals.element, live.element, outcome, transcript.element, rest);
