@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from tests.acceptance.model_service import model_service
+from tests.acceptance.model_service import Reply, model_service
 from tests.compatibility.releases import COMMITS, PREVIOUS, environment_of
 from tests.integration.engines.cluster.helpers import Cluster, joined
 from tests.servers.redis import served_redis
@@ -108,6 +108,17 @@ async def test_the_previous_scheduler_gives_labels_and_examples_to_a_new_worker(
             examples = [("tea", "coffee"), ("coffee", "tea")]
             (task,) = await client.submit_many("model/embed", [{"text": "tea"}], examples=examples)
             assert await task.result(timeout_s=50) == "coffee"
+
+
+@pytest.mark.parametrize("older", ["scheduler", "worker"])
+async def test_a_models_vector_passes_between_two_releases(cluster, service, previous, older):
+    service.script = lambda _: Reply(200, {"data": [{"embedding": EMBEDDING}]})
+    cluster.configure(f'handlers = ["model/embed"]\n[models.embed]\nbase_url = "{service.url}"\n')
+    cluster.worker("--handler", "model/embed", env=service.environment | (previous if older == "worker" else {}))
+    with Served(cluster.folder, "--ledger", cluster.ledger, env=previous if older == "scheduler" else {}):
+        async with AsyncClient(cluster.ledger) as client:
+            task = await client.submit("model/embed", {"text": "tea"})
+            assert await task.result(timeout_s=50) == EMBEDDING
 
 
 @pytest.mark.parametrize("older", ["scheduler", "worker"])

@@ -116,7 +116,7 @@ def prepare(ledger: str, commit: Commit, makers: Makers) -> PreparedCommit:
 
 
 def _with_packed_vectors(commit: Commit) -> Commit:
-    """Return a commit whose vectors take less space. Every read must undo that, with `unpacked` or `payload_of`."""
+    """Return a commit whose vectors take less space. Only `Reads.outcomes` and `Reads.ends` return them so."""
     changes = {}
     for field in _MAY_HOLD_VECTORS:
         items = getattr(commit, field)

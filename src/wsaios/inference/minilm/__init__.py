@@ -31,6 +31,7 @@ from wsaios.inference.minilm.tensor_file import TensorFile
 from wsaios.inference.nearest_label import KEPT_LABEL_SETS, Choice, LabelSet, label_texts
 from wsaios.inference.weights import BUILT_IN, MINILM, load_failure
 from wsaios.kernel.batches.classifier import EARLIER_LAYERS, MAX_WORD_CHARS
+from wsaios.kernel.codec.vectors import Digits, Vector, as_list, from_float32
 from wsaios.kernel.errors import InvalidInput, ModelUnavailable
 from wsaios.kernel.ports.model import ModelOutput
 from wsaios.kernel.reports.views import CUT_PROMPT, UNREADABLE_PROMPT
@@ -86,7 +87,7 @@ class MiniLm:
         Raises:
             InvalidInput: a row's `text` is missing or not a string.
         """
-        return [output.value for output in self.answer(rows)]
+        return [as_list(output.value) for output in self.answer(rows)]
 
     def answer(self, rows: list[dict[str, object]], cache: VectorCache | None = None) -> list[ModelOutput]:
         """Return what a call returns, together with the margin and the warning of each label.
@@ -107,7 +108,7 @@ class MiniLm:
         for labels, texts in groups.items():
             if labels is None:
                 vectors = self._row_vectors(texts, "result", self.embed, cache)
-                outputs |= zip(texts, map(ModelOutput, _rounded(vectors)), strict=True)
+                outputs |= zip(texts, map(ModelOutput, _as_vectors(vectors)), strict=True)
             else:
                 outputs |= self._label(texts, labels, cache)
         return [outputs[at] for at in range(len(rows))]
@@ -304,11 +305,20 @@ def _choose(labels: LabelSet, vectors: Floats, texts: Sequence[str]) -> list[Cho
         return labels.choose(_rounded(vectors), texts)
 
 
+def _as_vectors(vectors: NDArray[np.floating[Any]]) -> list[Vector | list[float]]:
+    """Return unit vectors that read as `_rounded` gives them."""
+    return [from_float32(row.tobytes(), Digits.SEVEN_PLACES) for row in _rounded_array(vectors).astype("<f4")]
+
+
 def _rounded(vectors: NDArray[np.floating[Any]]) -> list[list[float]]:
+    numbers: list[list[float]] = _rounded_array(vectors).tolist()
+    return numbers
+
+
+def _rounded_array(vectors: NDArray[np.floating[Any]]) -> NDArray[np.float64]:
     rounded = np.round(vectors.astype(np.float64), DECIMALS)
     rounded += 0.0  # −0.0 becomes 0.0
-    numbers: list[list[float]] = rounded.tolist()
-    return numbers
+    return rounded
 
 
 def _text(row: object) -> str:

@@ -175,6 +175,14 @@ def unpacked(stored: bytes) -> bytes:
     return b"".join((*parts, stored[done:]))
 
 
+def decoded(stored: bytes) -> Any:
+    """Return the value of data that may have packed lists. If it is one such list, that is a `Vector`."""
+    if stored.startswith(MARK):
+        vector, _ = read_packed(stored)
+        return vector
+    return msgspec.json.decode(unpacked(stored))
+
+
 def read_packed(stored: bytes, at: int = 0) -> tuple[Vector, int]:
     """Return the packed list that begins at this offset, and the offset at which it ends."""
     count, digits = _HEADER.unpack_from(stored, at + len(MARK))

@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.inference.formats.collected_streams import is_packed
+from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
 from wsaios.kernel.functions.durable import TaskStep, WaitView
@@ -185,7 +186,7 @@ def _output_line(encoded: bytes) -> bytes:
 def _without_request(result: bytes) -> bytes:
     """Return a result without the request that an answer of the Responses API repeats."""
     if result.startswith(b"{"):
-        match value := msgspec.json.decode(result):
+        match value := msgspec.json.decode(unpacked(result)):
             case {"output": list()} if is_response(value):
                 return msgspec.json.encode(without_echo(value))
             case _ if is_packed(value):

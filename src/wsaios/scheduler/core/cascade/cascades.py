@@ -13,6 +13,7 @@ import msgspec
 
 from wsaios.kernel.batches.batch_definition import Stop
 from wsaios.kernel.batches.reuse import FoundRow
+from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.models.cascade import Cascade, CascadeRow, cascade_of
 from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
 from wsaios.kernel.ports.events import Fitted
@@ -88,8 +89,9 @@ class Cascades:
         if batch.meta.get("definition", {}).get("cheap_model"):
             cascade = self._cascade_of(batch)
             cascade.reused += 1
-            cascade.count(label_in(result))
-            self.rows.note_spelling(batch, cascade, result)
+            answer = unpacked(result)
+            cascade.count(label_in(answer))
+            self.rows.note_spelling(batch, cascade, answer)
 
     def holds_looked_up(self, batch: Batch, task: Task, looked_up: FoundRow) -> bool:
         """Hold a row that has been looked up, if it takes part in a new cascade. Return whether it is held.

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from wsaios.definitions.cascade_options import why_no_classifier
 from wsaios.kernel.batches.batch_definition import definition_of
 from wsaios.kernel.batches.prompt_counts import was_cut
+from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.costs.usage import NOTHING
 from wsaios.kernel.models.cascade import WAITS, Cascade, CascadeRow, Place, cascade_of
 from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
@@ -116,7 +117,7 @@ class CascadeRows:
             self._hold_again(task, row, Scored(error=scored.error) if is_partial else scored, "has answered")
             return True
         if row.place == Place.EXPENSIVE:
-            self._record_expensive_answer(task, row, result)
+            self._record_expensive_answer(task, row, unpacked(result))
         return False
 
     def _record_expensive_answer(self, task: Task, row: CascadeRow, result: bytes) -> None:
@@ -183,7 +184,7 @@ class CascadeRows:
         batch, cascade = self._batch_and_cascade(task)
         spec = self._table.executor.handlers.get(self._table.shards[task.shard].handler)
         if spec is None or kind_of(spec) is not EMBEDDING_MODEL:
-            return read_answer(result)
+            return read_answer(unpacked(result))
         reason = why_no_classifier(spec, has_labels=definition_of(batch.meta).labels is not None)
         # An embedding model is of use only if a classifier can be trained on its vectors.
         cascade.learns = not reason

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.functions.transcript import REQUESTS, answer_key
 from wsaios.kernel.reports.views import amount
 from wsaios.kernel.states import State
@@ -28,7 +29,7 @@ class Stages:
         durable = task.body.durable
         if durable is not None and durable.keeps_answer:
             durable.keeps_answer = False
-            table.commit.records.append(RecordChange(REQUESTS, answer_key(durable.parent, task.id), result))
+            table.commit.records.append(RecordChange(REQUESTS, answer_key(durable.parent, task.id), unpacked(result)))
         handler = task.body.then[0]
         template = NewTask(
             handler, b"", tenant=previous_shard.tenant, priority=task.body.priority, lineage=task.body.lineage

@@ -14,6 +14,7 @@ from wsaios.definitions.rendering import template_warning
 from wsaios.definitions.schema_types import type_of
 from wsaios.kernel.batches.batch_definition import BatchDefinition, definition_of, handlers_of
 from wsaios.kernel.batches.prompt_counts import was_cut
+from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.costs.usage import NOTHING
 from wsaios.kernel.errors import NotPossible, UnknownTask
 from wsaios.kernel.ids import IdRange, decode, encode
@@ -23,7 +24,7 @@ from wsaios.kernel.reports.views import CUT_PROMPT, RowResult
 from wsaios.kernel.states import State
 from wsaios.kernel.storage.blobs import MARK
 from wsaios.kernel.tasks.task import MODEL, Batch, BatchState, Body, Failure, Flag, Outcome
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.value_type import VECTOR, ValueType
 from wsaios.scheduler.service.inspection.inspect import Inspector
 from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
 from wsaios.scheduler.service.waiting.wait import WaitService
@@ -35,8 +36,11 @@ _ARGUMENT_BYTES: Final = 4 << 20
 _ARGUMENTS_PER_QUERY: Final = 100
 
 
-async def results_page(waits: WaitService, batch: Batch, after: int, limit: int) -> list[RowResult]:
-    """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB."""
+async def results_page(waits: WaitService, batch: Batch, after: int, limit: int, *, packed: bool) -> list[RowResult]:
+    """Return up to `limit` rows that follow the first `after`; fewer once their results exceed 8 MiB.
+
+    With `packed`, the results stay as they are stored.
+    """
     id_ranges = list(_id_ranges(batch, after, limit))
     task_ids = chain(*(part.span(0, part.length) for part in id_ranges))
     row_numbers = {task_id: row for row, task_id in enumerate(task_ids, after + 1)}
@@ -44,7 +48,8 @@ async def results_page(waits: WaitService, batch: Batch, after: int, limit: int)
     size_bytes = 0
     stages = handlers_of(batch)
     cheap_model = definition_of(batch.meta).cheap_model
-    async for outcome, result in waits.outcomes([(part.first, part.length) for part in id_ranges]):
+    async for outcome, stored in waits.outcomes([(part.first, part.length) for part in id_ranges]):
+        result = stored if packed else unpacked(stored)
         finished[outcome.id] = _row_result(batch, row_numbers[outcome.id], outcome, result, stages, cheap_model)
         size_bytes += len(result) + len(outcome.body.thinking)
         if size_bytes > _PAGE_BYTES:
@@ -199,13 +204,13 @@ def _id_ranges(batch: Batch, skip: int, count: int) -> Iterator[IdRange]:
 
 
 def result_type(batch: Batch) -> ValueType | None:
-    """Return the type of a batch's results, if its definition or ``batch run`` has recorded their schema."""
+    """Return the type of a batch's results, if its definition or ``batch run`` has recorded it."""
     definition = definition_of(batch.meta)
     if (schema := definition.answer_schema) is not None and not batch.meta.get("then"):
         return type_of(schema, from_fields=definition.fields is not None)
     with suppress(msgspec.ValidationError):  # it is absent, or the submitter has used the key for something else
         return msgspec.convert(batch.meta.get("result_type"), ValueType)
-    return None
+    return VECTOR if definition.embeds and not batch.meta.get("then") else None
 
 
 async def result_fields(inspector: Inspector, batch: Batch) -> list[str] | None:
