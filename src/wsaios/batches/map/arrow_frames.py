@@ -11,12 +11,13 @@ import narwhals as nw
 from wsaios.batches.map.frames import ColumnFrame, Columns, Types, Warn
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.value_type import VECTOR, ValueType
 from wsaios.tables.output.column_types import Misfit, converted
 from wsaios.tables.output.table import json_text
+from wsaios.tables.output.vector_cells import vector_lengths, with_lists
 
 _MAX_SPARSE_FIELDS: Final = 32
-_VECTOR_LENGTH: Final = 64
+_MIN_COMPACT_FLOATS: Final = 64
 """A list of at least so many floats is kept as an array, which takes a quarter of the memory."""
 _CHUNK_ROWS: Final = 64
 _INT64_LIMIT: Final = 2**63
@@ -49,8 +50,8 @@ class ArrowFrame(ColumnFrame):
         return ArrowFrame(self._frame[positions, :], self._restore)
 
     def compact(self, result: Any) -> Any:
-        """Return a vector as an array of 64-bit floats, and any other result as it is."""
-        if type(result) is list and len(result) >= _VECTOR_LENGTH and set(map(type, result)) == {float}:
+        """Return a function's long list of floats as an array of 64-bit floats, and any other result as it is."""
+        if type(result) is list and len(result) >= _MIN_COMPACT_FLOATS and set(map(type, result)) == {float}:
             return array("d", result)
         return result
 
@@ -59,14 +60,38 @@ class ArrowFrame(ColumnFrame):
         added = []
         for name, values in columns.items():
             if name not in types and set(map(type, values)) - {type(None)} == {array}:
-                added.append(self._vectors(name, values))
+                added.append(self._float_lists(name, values))
+                continue
+            if types.get(name) == VECTOR and (vectors := self._vectors(name, values)) is not None:
+                added.append(vectors)
                 continue
             cells, kind = _typed_cells(name, _as_lists(values), types.get(name), warn)
             added.append(nw.new_series(name, cells, kind, backend=self._frame.implementation))
         return self._restore(self._frame.head(rows).with_columns(added).to_native())
 
-    def _vectors(self, name: str, values: list[Any]) -> nw.Series[Any]:
-        """Return a column of vectors. Only a few of them are lists of Python floats at a time."""
+    def _vectors(self, name: str, values: list[Any]) -> nw.Series[Any] | None:
+        """Return a column made of the bytes of vectors; None unless they have one length, and the library can."""
+        try:
+            vectors = converted(values, VECTOR, set())
+        except Misfit:
+            return None
+        if (length := _vector_length(vectors, VECTOR)) is None:
+            return None
+        if self._frame.implementation.is_polars():
+            polars = sys.modules["polars"]
+            data = polars.Series([vector and vector.data for vector in vectors], dtype=polars.Binary)
+            native = data.bin.reinterpret(dtype=polars.Array(polars.Float32, length))
+        elif self._frame.implementation.is_pyarrow():
+            from wsaios.tables.output.arrow_vectors import array_with_vectors, vector_type  # noqa: PLC0415  # an extra
+
+            native = sys.modules["pyarrow"].chunked_array([array_with_vectors(vectors, VECTOR, vector_type(length))])
+        else:
+            return None
+        column: nw.Series[Any] = nw.from_native(native, series_only=True)
+        return column.alias(name)
+
+    def _float_lists(self, name: str, values: list[Any]) -> nw.Series[Any]:
+        """Return a column of arrays from `compact`. Only a few of them are lists of Python floats at a time."""
         parts = (_as_lists(values[at : at + _CHUNK_ROWS]) for at in range(0, len(values), _CHUNK_ROWS))
         columns = [nw.new_series(name, part, nw.List(nw.Float64), backend=self._frame.implementation) for part in parts]
         return nw.concat([column.to_frame() for column in columns]).get_column(name)
@@ -111,17 +136,29 @@ def _typed_cells(name: str, values: list[Any], declared: ValueType | None, warn:
             cells = converted(values, declared, left_out)
             if left_out:
                 warn(f"column {name!r} lacks the keys that the schema does not name ({listed(sorted(left_out))})")
+            if declared.has_vectors:
+                return with_lists(cells), _dtype(declared, _vector_length(cells, declared))
             return cells, _dtype(declared)
+        if declared.has_vectors:
+            values = with_lists(values)
     if (kind := _common_type(values)) is not None:
         return values, kind
     return [None if cell is None else json_text(cell) for cell in values], nw.String()
 
 
-def _dtype(declared: ValueType) -> Any:
+def _vector_length(cells: list[Any], declared: ValueType) -> int | None:
+    """Return the length that all vectors in these cells have, or None if there is no such length."""
+    lengths = set(vector_lengths(cells, declared)) - {None}
+    return lengths.pop() if len(lengths) == 1 else None
+
+
+def _dtype(declared: ValueType, vector_length: int | None = None) -> Any:
+    if declared == VECTOR:
+        return nw.List(nw.Float32) if vector_length is None else nw.Array(nw.Float32, vector_length)
     if declared.items is not None:
-        return nw.List(_dtype(declared.items))
+        return nw.List(_dtype(declared.items, vector_length))
     if declared.fields:
-        return nw.Struct({name: _dtype(field_type) for name, field_type in declared.fields.items()})
+        return nw.Struct({name: _dtype(field_type, vector_length) for name, field_type in declared.fields.items()})
     return _DECLARED.get(declared.kind, nw.String)()
 
 

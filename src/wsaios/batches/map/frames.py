@@ -7,9 +7,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from wsaios.kernel.codec.vectors import Vector
 from wsaios.kernel.errors import InputError
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.value_type import ANY, ValueType
 from wsaios.tables.output.column_types import Misfit, converted
+from wsaios.tables.output.vector_cells import with_lists
 
 Columns = dict[str, list[Any]]
 Types = Mapping[str, ValueType]
@@ -99,7 +101,8 @@ class DictRows(Frame):
 
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> list[dict[Any, Any]]:  # noqa: ARG002
         """Return a new list of new dicts, whose results stay JSON values."""
-        added = zip(self._rows[:rows], zip(*columns.values(), strict=True), strict=True)
+        cells = [with_lists(values) if types.get(name, ANY).has_vectors else values for name, values in columns.items()]
+        added = zip(self._rows[:rows], zip(*cells, strict=True), strict=True)
         return [row | dict(zip(columns, values, strict=True)) for row, values in added]
 
 
@@ -137,7 +140,7 @@ class PandasFrame(ColumnFrame):
         return PandasFrame(self._frame.iloc[positions])
 
     def with_columns(self, columns: Columns, rows: int, types: Types, warn: Warn) -> Any:  # noqa: ARG002
-        """Return a copy with the same index. Lists and dicts stay Python objects."""
+        """Return a copy with the same index. Lists and dicts stay Python objects, and vectors are NumPy arrays."""
         pandas = sys.modules["pandas"]
         frame = self._frame.iloc[:rows].copy()
         for name, values in columns.items():
@@ -157,12 +160,27 @@ def column_name(label: object) -> str:
 def _series(pandas: Any, values: list[Any], declared: ValueType | None) -> Any:
     if declared is None:
         return pandas.Series(values, dtype=_pandas_type(values))
-    if declared.kind == "string" or declared.kind in _PANDAS_TYPES:
+    if declared.has_vectors:
+        try:
+            values = list(map(_with_arrays, converted(values, declared, set())))
+        except Misfit:
+            values = with_lists(values)
+    elif declared.kind == "string" or declared.kind in _PANDAS_TYPES:
         with suppress(Misfit):
             # The type of text depends on the version of pandas.
             dtype = _PANDAS_TYPES.get(declared.kind) or pandas.Series([""]).dtype
             return pandas.Series(converted(values, declared, set()), dtype=dtype)
     return pandas.Series(values, dtype="object")
+
+
+def _with_arrays(value: Any) -> Any:
+    """Return a vector, or passages, with arrays of float32. pandas has imported NumPy."""
+    match value:
+        case Vector():
+            return sys.modules["numpy"].frombuffer(value.data, "<f4").copy()
+        case list():
+            return [passage | {"vector": _with_arrays(passage["vector"])} for passage in value]
+    return value
 
 
 def _pandas_type(values: list[Any]) -> str | None:

@@ -49,11 +49,12 @@ class Results:
         """Read all rows of the plan's batch, finished or not, for this frame."""
         listener.phase("write", plan.result_count)
         reader = plan.reader(ask, batch, self._answer_class)
+        reader.packed = plan.layout.has_vectors
         self.tally = reader.tally
         self.trial = reader.trial
         async for page in plan.result_pages(reader):
             placed = list(enumerate(page, len(self.values)))
-            self.values += [frame.compact(row.value) for row in page]
+            self.values += [row.value_with_vectors if reader.packed else frame.compact(row.value) for row in page]
             if plan.layout.finds_fields:
                 for row in page:
                     self.found_fields.add(row.value)

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from wsaios.batches.plan.calling.callee import Callee
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.results.joined_parts import PASSAGES, joined_layout
 from wsaios.batches.results.kept_columns import KeptColumns
@@ -13,18 +14,24 @@ from wsaios.definitions.fields import fields_note, schema_warning
 from wsaios.definitions.json_schema import schema_fields
 from wsaios.definitions.schema_types import type_of
 from wsaios.inference.serving.registry import Models
+from wsaios.kernel.value_type import VECTOR, ValueType
 from wsaios.tables.output.layout import ResultLayout
 from wsaios.tables.output.nested import list_to_explode
 
 
 def plan_layout(
-    request: BatchRequest, schema: object, kept: KeptColumns | None, trial: Trial | None, split: StoredSplit | None
+    request: BatchRequest, callee: Callee, kept: KeptColumns | None, trial: Trial | None, split: StoredSplit | None
 ) -> ResultLayout:
-    """Return the columns of results with this schema. Raises `InvalidInput` if an option does not suit them."""
-    if split is not None and split.gives_passages:
-        schema = PASSAGES
+    """Return the columns of the callee's results. Raises `InvalidInput` if an option does not suit them."""
+    schema = callee.schema
+    answer: ValueType | None
     fields = schema_fields(schema)
-    answer = None if schema is None else type_of(schema, from_fields=request.results_have_fields)
+    if split is not None and split.gives_passages:
+        answer = PASSAGES
+    elif schema is not None:
+        answer = type_of(schema, from_fields=request.results_have_fields)
+    else:
+        answer = VECTOR if callee.gives_vectors else None
     layout = ResultLayout.of(
         inputs=() if kept is None else kept.names,
         fields=fields,

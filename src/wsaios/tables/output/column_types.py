@@ -1,9 +1,11 @@
 """Give a column the type that the schema declares, so that it is the same whichever rows a table has."""
 
+import struct
 from collections.abc import Mapping, Sequence
 from datetime import date
 from typing import Any, Final
 
+from wsaios.kernel.codec.vectors import Digits, Vector
 from wsaios.kernel.value_type import ANY, JSON, ValueType
 from wsaios.tables.output.table import is_message, json_text
 
@@ -42,7 +44,7 @@ def converted(values: Sequence[Any], kind: ValueType, left_out: set[str]) -> lis
     """Return JSON values as those of a type from `declared_types`. Keys that it does not name are added to `left_out`.
 
     Raises:
-        Misfit: a value cannot be converted without changing it.
+        Misfit: a value cannot be converted without changing it. Only the numbers of a vector are rounded, to float32.
     """
     if kind.kind == "object" and any(map(is_message, values)):
         raise Misfit
@@ -61,12 +63,23 @@ def _converted(value: Any, kind: ValueType, left_out: set[str]) -> Any:  # noqa:
             return float(value)
         case "date", str():
             return _date(value)
+        case "vector", Vector():
+            return value
+        case "vector", [_, *_] if set(map(type, value)) <= {int, float}:
+            return _vector(value)
         case "array", list():
             return [_converted(element, kind.items or JSON, left_out) for element in value]
         case "object", dict():
             left_out |= value.keys() - kind.fields.keys()
             return {name: _converted(value.get(name), field_type, left_out) for name, field_type in kind.fields.items()}
     raise Misfit
+
+
+def _vector(numbers: Sequence[float]) -> Vector:
+    try:
+        return Vector(struct.pack(f"<{len(numbers)}f", *numbers), Digits.ALL)
+    except OverflowError, struct.error:
+        raise Misfit from None
 
 
 def _date(text: str) -> date:

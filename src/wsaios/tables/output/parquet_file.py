@@ -9,9 +9,12 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from wsaios.kernel.codec.text import listed
-from wsaios.kernel.value_type import ValueType
+from wsaios.kernel.codec.vectors import Vector
+from wsaios.kernel.value_type import VECTOR, ValueType
+from wsaios.tables.output.arrow_vectors import array_with_vectors, vector_type
 from wsaios.tables.output.column_types import Misfit, converted
 from wsaios.tables.output.table import Table, json_text
+from wsaios.tables.output.vector_cells import vector_lengths, with_lists
 
 _ROW_GROUP_BYTES: Final = 8 << 20
 _MAX_DEPTH: Final = 16
@@ -43,6 +46,9 @@ class _TypeInference:
     def add(self, values: Sequence[Any]) -> None:
         """Take these values into account."""
         kinds = set(map(type, values)) - {type(None)}
+        if Vector in kinds:
+            self.add([[0.0] if type(value) is Vector else value for value in values])
+            return
         self._kinds |= kinds
         if len(self._kinds) > 1 and self._kinds != {int, float}:
             self._irregular = True
@@ -87,6 +93,8 @@ class _Column:
         self._original: Any = None
         self._inference = _TypeInference()
         self._left_out: set[str] = set()
+        self.has_vectors = declared is not None and declared.has_vectors
+        self._vector_lengths: set[int | None] = set()
 
     def add(self, values: Any) -> None:
         """Take a list of values, or an Arrow array of the input, into account."""
@@ -96,21 +104,27 @@ class _Column:
         self._inference.add(values)
         try:
             if self._declared is not None:
-                converted(values, self._declared, self._left_out)
+                cells = converted(values, self._declared, self._left_out)
+                self._vector_lengths.update(vector_lengths(cells, self._declared))
         except Misfit:
             self._declared = None
 
     def arrow_type(self) -> Any:
         """Return the column's type, once all values have been added."""
         if self._declared is not None:
-            return _arrow_type(self._declared)
+            # Before its releases of late 2026, pyarrow cannot read a file in which a list of fixed length is missing.
+            length = next(iter(self._vector_lengths)) if len(self._vector_lengths) == 1 else None
+            return _arrow_type(self._declared, length)
         arrow_type = self._inference.arrow_type() if self._original is None else self._original
         return pa.string() if arrow_type is None else arrow_type
 
     def cells(self, values: Any) -> Any:
         """Return values that were added as those of the column's type."""
         if self._declared is not None:
-            return converted(values, self._declared, set())
+            cells = converted(values, self._declared, set())
+            return array_with_vectors(cells, self._declared, self.arrow_type()) if self.has_vectors else cells
+        if self.has_vectors:
+            values = with_lists(values)
         is_json = self._inference.arrow_type() is None
         return [None if value is None else json_text(value) for value in values] if is_json else values
 
@@ -130,7 +144,10 @@ def write_parquet(table: Table, path: Path) -> list[str]:
         for name, values in chunk.items():
             columns[name].add(values)
     schema = pa.schema({name: column.arrow_type() for name, column in columns.items()})
-    with path.open("wb") as file, pq.ParquetWriter(file, schema) as writer:
+    # The numbers of vectors hardly repeat, and looking for repeats would take as long as all the rest.
+    without_vectors = [name for name, column in columns.items() if not column.has_vectors]
+    use_dictionary = len(without_vectors) == len(columns) or without_vectors
+    with path.open("wb") as file, pq.ParquetWriter(file, schema, use_dictionary=use_dictionary) as writer:
         group = []
         size = 0
         for chunk in _chunks(table):
@@ -152,9 +169,11 @@ def _chunks(table: Table) -> Iterator[dict[str, Any]]:
         }
 
 
-def _arrow_type(declared: ValueType) -> Any:
+def _arrow_type(declared: ValueType, vector_length: int | None) -> Any:
+    if declared == VECTOR:
+        return vector_type(vector_length)
     if declared.items is not None:
-        return pa.list_(_arrow_type(declared.items))
+        return pa.list_(_arrow_type(declared.items, vector_length))
     if declared.fields:
-        return pa.struct({name: _arrow_type(field_type) for name, field_type in declared.fields.items()})
+        return pa.struct({name: _arrow_type(field_type, vector_length) for name, field_type in declared.fields.items()})
     return _DECLARED.get(declared.kind, pa.string())

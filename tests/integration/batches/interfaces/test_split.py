@@ -321,7 +321,7 @@ def test_a_passage_repeats_nothing_of_its_whole_text(command):
         passages = read(name, "key", "item.text", "item.vector")
         assert [row[:2] for row in passages] == [(key, part) for key in TEXTS for part in cut(TEXTS[key], 200)]
         assert all(json.loads(vector)[0] == len(f"passage: {text}") for _, text, vector in passages)
-        assert Path(name).read_text(encoding="utf-8").count("Line 29") == 2  # in item, and in item.text
+        assert Path(name).read_text(encoding="utf-8").count("Line 29") == 1
 
 
 @pytest.mark.parametrize(

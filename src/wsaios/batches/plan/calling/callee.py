@@ -29,6 +29,8 @@ from wsaios.engines.invoke.handlers import Handler
 from wsaios.inference.serving.registry import Models
 from wsaios.kernel.errors import UnknownHandler
 from wsaios.kernel.message import option
+from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL
+from wsaios.kernel.tasks.task import kind_of
 from wsaios.registry.registry import Registry
 from wsaios.scheduler.service.learning.service import require_classifier
 
@@ -50,6 +52,13 @@ class Callee(NamedTuple):
     def schema(self) -> object:
         """The schema of what the last handler answers, or None."""
         return result_schema(self.request.stages, self.prompts, self.registry.models.served)
+
+    @property
+    def gives_vectors(self) -> bool:
+        """Whether the last handler is an embedding model that is asked for nothing but vectors."""
+        if not self.request.then and self.prompts is not None:
+            return self.prompts.gives_vectors and self.prompts.lines is None
+        return kind_of(self.registry.specs.get(self.request.stages[-1])) is EMBEDDING_MODEL
 
 
 def find_callee(
