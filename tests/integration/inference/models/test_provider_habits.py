@@ -15,6 +15,7 @@ from tests.integration.inference.models.backend import ask, loaded, question
 from wsaios import Scheduler
 from wsaios.engines.provider.classify import cause_of
 from wsaios.inference.openai.rate_limit_headers import allowance_of
+from wsaios.kernel.codec.vectors import as_list
 from wsaios.kernel.models.thinking import split_thinking
 from wsaios.kernel.ports.engine import Cause
 from wsaios.kernel.ports.model import BrokenOffAnswer
@@ -124,7 +125,7 @@ async def test_a_vector_stays_in_base64_only_if_that_was_asked_for(service, aske
     service.script = lambda _: Reply(200, {"data": [{"embedding": packed}], "usage": {"total_tokens": 3}})
     async with loaded(base_url=service.url) as model:
         (output,) = await model.embed([question(**{"encoding_format": "base64"} if asked else {})])
-    assert (output.value, output.input_tokens) == (packed if asked else [1.5, -2], 3)
+    assert (as_list(output.value), output.input_tokens) == (packed if asked else [1.5, -2], 3)
 
 
 async def test_a_server_that_refuses_many_texts_or_one_long_text_fails_only_that_text(service):

@@ -1,4 +1,4 @@
-"""Read a server's list of models: whether it is llama.cpp or Ollama, and how many tokens its model takes."""
+"""Read a server's list of models: which software it runs, and how many tokens its model takes."""
 
 import asyncio
 import re
@@ -17,10 +17,11 @@ _OPENAI_OR_AZURE: Final = re.compile(rf"^https://([\w-]+\.)?api\.openai\.com/|{A
 
 
 class Software(Enum):
-    """The servers whose Responses API needs corrections."""
+    """The servers whose Responses API needs corrections, or that offer vectors in base64."""
 
     LLAMA_CPP = auto()
     OLLAMA = auto()
+    VLLM = auto()
     OTHER = auto()
 
 
@@ -96,6 +97,8 @@ def _software_in(body: bytes, name: str) -> Software | None:
         return None
     if all(model.owned_by == _LLAMA_CPP for model in models):
         return Software.LLAMA_CPP
+    if all(model.owned_by == "vllm" for model in models):
+        return Software.VLLM
     return Software.OLLAMA if all(model.is_of_ollama for model in models) else Software.OTHER
 
 
