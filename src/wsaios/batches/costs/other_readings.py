@@ -19,6 +19,7 @@ from wsaios.kernel.reports.views import BatchView
 from wsaios.kernel.states import State
 from wsaios.registry.working_dir import ledger_flag
 from wsaios.tables.formats.extra_rows import ROW_COLUMN
+from wsaios.tables.options import DETECT
 
 
 def has_other_texts(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
@@ -47,10 +48,10 @@ async def batch_with_other_rows(plan: BatchPlan, ask: Ask) -> BatchView | None:
 
 
 def _depends_on_readers(plan: BatchPlan) -> bool:
-    """Return whether a reader has decided anything that is in the plan's key. If not, no search is needed."""
+    """Return whether the way of reading a file is part of the plan's key. If not, no search is needed."""
     table = plan.table
     request = plan.request
-    is_adjusted = table.findings.adjusted or table.blank or table.guessed_encodings or request.reading.skip
+    is_adjusted = table.findings.adjusted or table.blank or table.guessed_encodings or request.reading != DETECT
     return bool(is_adjusted or request.attach_scans or request.label_notes or request.examples)
 
 

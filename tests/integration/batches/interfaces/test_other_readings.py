@@ -167,6 +167,14 @@ def test_naming_another_encoding_corrects_the_batch(command, provider):
     assert provider.prompts == ["Bern", "Genève", "Zürich"]
 
 
+def test_a_batch_that_has_not_recorded_its_encoding_is_found_although_one_is_now_named(command, provider):
+    with keeping_headers() as patch:
+        leave_out_of_meta(patch, "encodings")
+        command(*RUN, *ASK, *ONE_ROW, status=75)
+    assert "add --resume" in command(*RUN, *ASK, "--encoding", "cp1252", status=2)
+    assert provider.prompts == ["Bern"]
+
+
 def test_resume_finishes_the_stored_rows_and_the_export_has_their_ids(command, provider):
     write({"in.csv": JOINED})
     run = (*RUN, *ASK, "--then", LOGGED)
