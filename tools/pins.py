@@ -55,7 +55,7 @@ def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
     while waiting:
         requirement = waiting.pop()
         name = canonicalize_name(requirement.name)
-        if name == PROJECT or name.startswith(GPU_LIBRARIES):
+        if name == PROJECT or _is_gpu_library(name):
             continue
         reachable.add(name)
         if requirement.marker and not requirement.marker.evaluate({"extra": ""}):
@@ -67,6 +67,11 @@ def resolve(pyproject: Path) -> tuple[dict[str, str], set[str]]:
                 installed[name] = distribution.version.partition("+")[0]
                 waiting += _needs(distribution, extra)
     return installed, reachable
+
+
+def _is_gpu_library(name: str) -> bool:
+    # NVML's bindings are our own dependency, not torch's.
+    return name.startswith(GPU_LIBRARIES) and name != "nvidia-ml-py"
 
 
 def _needs(distribution: metadata.Distribution, extra: str) -> list[Requirement]:
@@ -95,7 +100,7 @@ def read_pins(text: str) -> tuple[dict[str, str], list[str]]:
         match = re.fullmatch(r"([a-z0-9-]+)==([A-Za-z0-9.!]+)", line)
         if match is None:
             problems.append(f"{VERSIONS.name}, line {number}: {line!r} is not an exact pin of the form name==version")
-        elif match[1].startswith(GPU_LIBRARIES):
+        elif _is_gpu_library(match[1]):
             problems.append(f"{VERSIONS.name}, line {number}: {match[1]} is a GPU library, which must not be pinned")
         else:
             pins[match[1]] = match[2]

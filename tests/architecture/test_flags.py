@@ -9,7 +9,6 @@ SOURCE = Path(wsaios.__file__).parent
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
 OF_OTHER_PROGRAMS = {
     "definitions/workflow/commands.py": {"--rcfile", "--init-file", "--emulate"},  # bash and zsh
-    "engines/remote/machine.py": {"--query-gpu", "--format"},  # nvidia-smi
     "kernel/extras.py": {"--python"},  # uv
     "ledger/postgres/driver/address.py": {"--schema", "--format", "--file"}  # pg_dump
     | {"--command", "--dbname", "--single-transaction"},  # psql and pg_restore

@@ -6,10 +6,12 @@ from typing import Final
 from msgspec.structs import replace
 
 from wsaios.config.sections.lanes import RemoteLane
+from wsaios.engines.local.gpu_queue import GpuLimits
 from wsaios.engines.remote.supply import Supply
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.ports.events import LaneRegistered
 from wsaios.kernel.ports.workers import Sharing, WorkerView
+from wsaios.kernel.tasks.limit import GPU
 from wsaios.kernel.tasks.task import LaneSpec
 
 # Copies bring their own transport, so nothing reads the name of the engine.
@@ -61,14 +63,20 @@ class SharedLanes:
         supply = self._supplies[lane]
         slots = max(own.slots, supply.slots)
         resources = {unit: max(amount, supply.resources.get(unit, 0.0)) for unit, amount in own.resources.items()}
+        if GPU in supply.resources:
+            # Copies offer the GPUs that they find, which the leader's machine may lack.
+            resources.setdefault(GPU, supply.resources[GPU])
         processes = replace(own.processes, count=own.processes.count and own.processes.count * slots // own.slots)
         sharing = Sharing(self._on_workers, frozenset(supply.handlers), own.slots if self.leader_starts_calls else 0)
         return LaneRegistered(replace(own, slots=slots, resources=resources, processes=processes), sharing=sharing)
 
-    def drop_foreign_resources(self, work: Work) -> None:
-        """Keep only the resources that the call's lane declares. The core alone counts those of other limits."""
-        if work.resources and (lane := self.lanes.get(work.lane)) is not None:
-            work.resources = tuple((unit, amount) for unit, amount in work.resources if unit in lane.resources)
+    def drop_foreign_resources(self, work: Work, gpu_limits: GpuLimits) -> None:
+        """Keep only the resources that the call's worker must have. The core alone counts those of other limits."""
+        if (lane := self.lanes.get(work.lane)) is not None:
+            units = set(lane.resources)
+            if GPU in self._supplies[work.lane].resources or not gpu_limits.cover(work):
+                units.add(GPU)
+            work.resources = tuple((unit, amount) for unit, amount in work.resources if unit in units)
 
 
 def as_one_worker(views: list[WorkerView]) -> WorkerView:

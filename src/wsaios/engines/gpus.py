@@ -5,7 +5,6 @@ from typing import Final
 
 from wsaios.kernel.tasks.limit import MILLION
 
-GPU: Final = "gpu"
 MAX_GPUS: Final = 1024
 
 

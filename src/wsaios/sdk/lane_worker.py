@@ -6,7 +6,6 @@ import secrets
 import socket
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -20,7 +19,7 @@ from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import Config, read_config
 from wsaios.config.sections.lanes import RemoteLane, local_lanes, remote_lanes
 from wsaios.definitions.calls import amounts_of, check_integer, seconds
-from wsaios.engines.gpus import GPU, MAX_GPUS
+from wsaios.engines.gpus import MAX_GPUS
 from wsaios.engines.invoke.code.handler_import import import_function
 from wsaios.engines.invoke.handlers import Handlers
 from wsaios.engines.invoke.leader import IN_WORKER
@@ -31,8 +30,10 @@ from wsaios.engines.remote.worker import Worker
 from wsaios.inference.serving.identity import setting_digests
 from wsaios.kernel.errors import InvalidInput, LedgerUnavailable, MissingExtra, UnknownHandler
 from wsaios.kernel.message import option
+from wsaios.kernel.monitoring.gpus import mean_utilization
 from wsaios.kernel.ports.telemetry import LaneLoad
 from wsaios.kernel.storage.record import MODEL_CACHE
+from wsaios.kernel.tasks.limit import GPU
 from wsaios.kernel.tasks.task import API_HANDLER, CALLBACK_HANDLER, MODEL, LaneSpec, Processes
 from wsaios.kernel.version import __version__
 from wsaios.monitoring.traces.setup import trace_exporter
@@ -45,6 +46,7 @@ from wsaios.sdk.client.call_transport import ask_leader
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.sdk.reload.worker import WorkerConfig
 from wsaios.system.cpus import usable_cpu_count, usable_cpus
+from wsaios.system.gpus import GpuMonitor
 
 if TYPE_CHECKING:
     from wsaios.engines.celery.watchdog import Watchdog
@@ -109,8 +111,9 @@ class WorkerProgram:
         self.failed = False
         if isinstance(transport, Consuming):
             transport.on_failure = self._consumer_died
-        # Handlers may occupy all threads of the default executor, which must not delay a heartbeat.
-        self._measuring = ThreadPoolExecutor(1, "wsaios-measure")
+        self._gpus = GpuMonitor()
+        # A host decides which GPUs its worker may use.
+        self._is_hosted = hosted is not None
         self._options = _checked(options)
         self.slots = check_integer(
             option("slots"), len(usable_cpus()) if options.slots is None else options.slots, 1, MAX_SLOTS
@@ -194,7 +197,6 @@ class WorkerProgram:
         finally:
             check.cancel()
             IN_WORKER.clear()
-            self._measuring.shutdown(wait=False)
             await self._config.close()
             await self._registry.stop()
             if traces is not None:
@@ -223,7 +225,10 @@ class WorkerProgram:
 
         async def scrape() -> bytes:
             load = LaneLoad(self.slots, len(self._engine.running()))
-            return exposition.worker_text(self.lane, load, self._engine.outcomes(), connected=self.worker.connected())
+            gpus = await self._gpus.read()
+            return exposition.worker_text(
+                self.lane, load, self._engine.outcomes(), gpus, connected=self.worker.connected()
+            )
 
         return endpoint.serving(scrape, host, port, lambda: self.worker.connected() and not self.worker.draining)
 
@@ -265,7 +270,7 @@ class WorkerProgram:
             {name: msgspec.structs.replace(it, settings={}) if applied else it for name, it in self._offers.items()},
             options.weight,
             options.labels,
-            options.resources,
+            options.resources if self._is_hosted else self._gpus.added_to(options.resources),
             release=__version__,
             started_s=self._started_s,
             config_version=self._config.version,
@@ -277,10 +282,10 @@ class WorkerProgram:
     async def _measure(self) -> Load:
         served = self._registry.models.served
         loaded = frozenset(f"{MODEL}{name}" for name, model in served.items() if model.pool.loaded)
-        gpu = await asyncio.get_running_loop().run_in_executor(self._measuring, self._machine.gpu)
+        gpus = await self._gpus.read()
         if self._watchdog is not None:
             self._watchdog.beat()
-        return Load(*self._machine.cpu_and_memory(), gpu, loaded)
+        return Load(*self._machine.cpu_and_memory(), mean_utilization(gpus), loaded, gpus)
 
 
 def start_watchdog() -> AbstractContextManager[Watchdog | None]:

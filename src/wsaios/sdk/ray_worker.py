@@ -6,11 +6,11 @@ from pathlib import Path
 from wsaios.bootstrap.transports import transports_of
 from wsaios.config.file import read_config
 from wsaios.config.sections.ray_lane import LOCAL
-from wsaios.engines.gpus import GPU
 from wsaios.engines.ray.pipe import Setup
 from wsaios.engines.remote.transport import WorkerTransport
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
+from wsaios.kernel.tasks.limit import GPU
 from wsaios.sdk.lane_worker import WorkerOptions, WorkerProgram, import_app, lane_of
 
 

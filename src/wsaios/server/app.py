@@ -89,6 +89,7 @@ class Server:
             models_listed_last=models_listed_last,
             online=OnlineCalls(view.chunk_queues, responder),
             leader=LeaderLink(responder, view.role, access.authentication, view.log),
+            gpus=view.metrics().gpus,
             model_loads=view.metrics().model_loads,
             model_bytes=view.max_payload_bytes,
             online_wait_s=partial(online_wait_s, registry.models),

@@ -3,10 +3,10 @@
 from collections import Counter
 from typing import Final
 
-from wsaios.engines.gpus import GPU, Gpus
+from wsaios.engines.gpus import Gpus
 from wsaios.engines.remote.messages import Load, Registration
 from wsaios.kernel.ports.engine import Work
-from wsaios.kernel.tasks.limit import MILLION, TASKS, amounts
+from wsaios.kernel.tasks.limit import GPU, MILLION, TASKS, amounts
 from wsaios.kernel.tasks.task import MODEL
 
 ISOLATING_DEATHS: Final = 2

@@ -10,6 +10,7 @@ import msgspec
 from wsaios.engines.local.tracker import Warn
 from wsaios.engines.remote.request_messages import Answers, Requests
 from wsaios.kernel.codec.text import storable
+from wsaios.kernel.monitoring.gpus import GpuView
 from wsaios.kernel.ports.engine import (
     AttemptRef,
     Ended,
@@ -70,12 +71,16 @@ class Registration(msgspec.Struct, frozen=True):
 
 
 class Load(msgspec.Struct, frozen=True):
-    """The use of a machine, each from 0 to 1, and the handlers whose models are loaded."""
+    """The use of a machine, each from 0 to 1, and the handlers whose models are loaded.
+
+    `gpu` is the mean use of the `gpus`.
+    """
 
     cpu: float = 0.0
     memory: float = 0.0
     gpu: float | None = None
     loaded: frozenset[str] = frozenset()
+    gpus: tuple[GpuView, ...] = ()
 
 
 class Heartbeat(msgspec.Struct, tag=True):

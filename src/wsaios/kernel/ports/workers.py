@@ -5,6 +5,8 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
+from wsaios.kernel.monitoring.gpus import GpuView
+
 WorkerState = Literal["active", "draining", "stopped"]
 RECENT_ATTEMPTS: Final = 100
 
@@ -39,6 +41,7 @@ class WorkerView(msgspec.Struct, frozen=True):
         recent_failures: How many of those have failed.
         last_failure: The kind of its last failure, and the task's id.
         failing: The handlers that keep failing on it, while they succeed on other workers.
+        gpus: The use and the memory of each GPU that it sees.
     """
 
     id: str
@@ -63,6 +66,7 @@ class WorkerView(msgspec.Struct, frozen=True):
     recent_failures: int = 0
     last_failure: str = ""
     failing: list[str] = []
+    gpus: list[GpuView] = []
 
 
 class WorkerList(msgspec.Struct, frozen=True):

@@ -17,6 +17,7 @@ from wsaios.engines.invoke.schema import arguments_schema
 from wsaios.engines.remote.load_average import estimated_load
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.worker import Worker
+from wsaios.kernel.monitoring.gpus import mean_utilization
 from wsaios.kernel.ports.engine import Work
 from wsaios.kernel.version import __version__
 from wsaios.registry.event_loop import loop_factory
@@ -29,6 +30,7 @@ from wsaios.sdk.embedded.scheduler import view_of
 from wsaios.sdk.embedded.view import SchedulerView
 from wsaios.sdk.observed_engine import ObservedEngine
 from wsaios.system import signals
+from wsaios.system.gpus import GpuMonitor
 
 _ORPHAN_EXIT_S: Final = 3.0
 _HUNG_FACTOR: Final = 10
@@ -62,6 +64,7 @@ class CopyWorker:
         self._workers: list[Worker] = []
         self._time_left = TimeLeft(lambda left_s: link.send(TO_PARENT, TIME_LEFT + str(left_s).encode()))
         self._leaving: asyncio.Task[None] | None = None
+        self._gpus = GpuMonitor()
 
     async def run(self) -> None:
         """Serve until SIGTERM, until the leader drains a lane, or until this process has been replaced."""
@@ -132,7 +135,6 @@ class CopyWorker:
         registration = Registration(
             spec.slots,
             {name: self._offer_of(name) for name in names},
-            resources=spec.resources,
             release=__version__,
             started_s=time.time(),
             app=self._setup.application.name,
@@ -157,7 +159,7 @@ class CopyWorker:
             self._link.lane(lane),
             engine,
             lanes=dict.fromkeys(names, lane),
-            registration=lambda: registration,
+            registration=lambda: replace(registration, resources=self._gpus.added_to(spec.resources)),
             measure=self._measure,
             warn=warn,
             replacement=self,
@@ -174,4 +176,5 @@ class CopyWorker:
 
     async def _measure(self) -> Load:
         self._time_left.refresh()
-        return estimated_load()
+        gpus = self._gpus.latest()
+        return replace(estimated_load(), gpu=mean_utilization(gpus), gpus=gpus)

@@ -7,12 +7,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from wsaios.bootstrap.wiring import Wiring
+from wsaios.kernel.monitoring.gpus import GpuView
 from wsaios.kernel.ports.telemetry import HookCounts, ModelLoad
 from wsaios.monitoring.metrics.counts import Counts
-from wsaios.monitoring.metrics.exposition import scheduler_text
+from wsaios.monitoring.metrics.exposition import gpu_metrics, scheduler_text
 from wsaios.monitoring.runner.monitor import Monitor
 from wsaios.scheduler.service.admin.gauges import GaugeReader
 from wsaios.sdk.embedded.loop_binding import LoopBinding, on_scheduler_loop
+from wsaios.system.gpus import GpuMonitor
 
 
 class Metrics:
@@ -34,12 +36,14 @@ class Metrics:
         self.others: list[Callable[[], list[Any]]] = []
         """Each returns further metric families."""
         self._counts = Counts()
+        self._gpus = GpuMonitor()
         self._reader = GaugeReader(wiring.loop, wiring.reads, wiring.service.workers, wiring.clock)
         wiring.loop.recorders.add(self._counts)
 
     @on_scheduler_loop
     async def scrape(self) -> bytes:
         """Return the metrics in Prometheus's text format."""
+        gpus = await self._gpus.read()
         gauges = await self._reader.gauges()
         health = {name: self._endpoint_health(name) for name in gauges.models}
         gauges = replace(
@@ -48,7 +52,13 @@ class Metrics:
             alerts=self._monitor.firing_counts(),
             endpoint_health=health,
         )
-        return scheduler_text(gauges, self._counts, self._hooks, [metric for read in self.others for metric in read()])
+        others = [metric for read in self.others for metric in read()]
+        return scheduler_text(gauges, self._counts, self._hooks, [*gpu_metrics(gpus), *others])
+
+    @on_scheduler_loop
+    async def gpus(self) -> tuple[GpuView, ...]:
+        """Measure the GPUs of this machine."""
+        return await self._gpus.read()
 
     @on_scheduler_loop
     async def model_loads(self) -> dict[str, ModelLoad]:

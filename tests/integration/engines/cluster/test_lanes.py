@@ -7,6 +7,7 @@ import threading
 import pytest
 
 import wsaios
+from tests.doubles import nvml
 from tests.integration.engines.cluster.helpers import joined, wsaios_command
 from tests.polling import eventually
 from tests.servers.wsaios_serve import Served
@@ -67,6 +68,16 @@ async def test_handlers_that_only_a_worker_has_behave_as_local_ones(cluster):
             return (await scheduler.workers()).items[0].running == 0
 
         await eventually(idle)
+
+
+async def test_a_worker_offers_and_reports_the_gpus_that_it_sees(cluster, tmp_path):
+    cluster.worker(env=nvml.environment(tmp_path, 3, "2,0"))
+    async with cluster.scheduler() as scheduler:
+        await joined(scheduler, 1)
+        assert await (await scheduler.submit("in_process", resources={"gpu": 2})).result() == [0, 1]
+        (worker,) = (await scheduler.workers()).items
+    assert (worker.resources, worker.gpu) == ({"gpu": 2}, pytest.approx(0.2))
+    assert [gpu.uuid for gpu in worker.gpus] == ["GPU-a222", "GPU-a000"]
 
 
 async def test_tasks_go_to_workers_with_their_labels_and_gpus(cluster):

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from tests.doubles import nvml
 from tests.integration.sdk.app_workers.helpers import APP, TIMEOUT_S, Site
 from tests.polling import until
 
@@ -30,6 +31,19 @@ def test_every_copy_runs_the_functions(pair, handler):
     gate = f"{handler}.gate"
     tasks = pair.hold(handler, gate, 4)
     assert Counter(pair.release(gate, tasks)) == {pair.leader.pid: 2, pair.other.pid: 2}
+
+
+def test_a_task_that_needs_a_gpu_waits_for_a_copy_that_finds_one(sqlite_site):
+    site = sqlite_site
+    site.copy(env={"CUDA_VISIBLE_DEVICES": ""})
+    site.workers(1)
+    tasks = [site.client.submit("hold", {"name": f"gpu-{number}"}, resources={"gpu": 1}) for number in range(2)]
+    until(lambda: "and gpu (1)" in tasks[0].why().detail)
+    with_gpu = site.copy(env=nvml.environment(site.folder, 2, "1"))
+    until(lambda: site.calls("gpu"))
+    assert "has 0 of 1 gpu left" in tasks[1].why().detail
+    assert site.release("gpu", tasks) == [with_gpu.pid] * 2
+    until(lambda: [gpu.uuid for worker in site.workers(2) for gpu in worker.gpus] == ["GPU-a111"])
 
 
 def test_idle_copies_take_turns(pair):

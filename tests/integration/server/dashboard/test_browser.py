@@ -863,6 +863,17 @@ def test_the_charts_come_from_the_server_and_leave_gaps(page):
     expect(queue.locator("[data-state=running] polyline")).to_have_count(2)
 
 
+def test_the_overview_shows_each_gpu_of_the_server_and_the_workers_once(page):
+    own = {"index": 0, "name": "H100", "uuid": "a", "utilization": 0.5}
+    own |= {"memory_used_bytes": 3 << 29, "memory_total_bytes": 80 << 30}
+    worker = {"id": "far", "gpus": [own, {"index": 1, "name": "L4", "uuid": "b"}]}
+    page.route("**/gpus*", lambda route: route.fulfill(json={"items": [own]}))
+    page.route("**/workers*", lambda route: route.fulfill(json={"items": [worker]}))
+    sign_in(page, ADMIN_KEY)
+    cells = ["This server", "0: H100", "50%", "1.5 / 80 GiB", "far", "1: L4", "–", "–"]
+    expect(card(page, "GPUs").locator("td")).to_have_text(cells)
+
+
 def card(page, title):
     return page.locator(".card").filter(has=page.get_by_role("heading", name=title, exact=True))
 

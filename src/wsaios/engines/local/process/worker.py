@@ -36,6 +36,7 @@ from wsaios.engines.local.process.wire import (
     read_reply,
 )
 from wsaios.kernel.tasks.task import LaneSpec
+from wsaios.system.gpus import environment_for
 
 _READ: Final = 1 << 18
 _EXIT_POLL_S: Final = 0.5
@@ -72,6 +73,8 @@ class Worker:
     The worker reads a turn (a job's sequence number) from a pipe before it starts the job, and replies before it reads
     the next turn. The lane can therefore take back unread turns whatever the worker is doing, and knows exactly which
     job a dead worker was running.
+
+    A worker with `gpus` sees only those, numbered from 0. They never change, because CUDA reads them only once.
     """
 
     def __init__(
@@ -81,12 +84,15 @@ class Worker:
         max_result_bytes: int,
         grace_s: float,
         on_replies: OnReplies,
+        *,
+        gpus: tuple[int, ...] = (),
     ) -> None:
         """Start the process.
 
         Raises:
             Exception: the process could not be started.
         """
+        self.gpus = gpus
         self.held: deque[tuple[int, Execution]] = deque()
         self.expected_us = self.late_us = 0.0
         self.since_s = time.monotonic()
@@ -118,7 +124,7 @@ class Worker:
             mine.append(os.dup(theirs[1]))
             theirs.append(_anonymous_file("wsaios-tail"))
             mine.append(os.dup(theirs[-1]))
-            self.body = WorkerProcess(_started(spec, theirs, max_result_bytes, grace_s))
+            self.body = WorkerProcess(_started(spec, theirs, max_result_bytes, grace_s, gpus))
         except BaseException:
             for descriptor in mine:
                 os.close(descriptor)
@@ -204,7 +210,7 @@ class Worker:
                 attempt.batch,
                 attempt.saved,
                 attempt.traceparent,
-                attempt.gpus,
+                tuple(range(len(attempt.gpus))),
                 is_step=attempt.is_step,
                 hints=attempt.hints,
                 order_key=attempt.order_key,
@@ -384,7 +390,9 @@ def _pidfd(pid: int) -> int | None:
         return None
 
 
-def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float) -> subprocess.Popen[bytes]:
+def _started(
+    spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: float, gpus: tuple[int, ...]
+) -> subprocess.Popen[bytes]:
     options = spec.processes
     boot = WorkerConfig(
         theirs,
@@ -419,5 +427,6 @@ def _started(spec: LaneSpec, theirs: list[int], max_result_bytes: int, grace_s: 
             stderr=subprocess.PIPE,
             pass_fds=[*theirs, file.fileno()],
             cwd=options.folder,
+            env=environment_for(gpus) if gpus else None,
             process_group=0,
         )

@@ -146,6 +146,11 @@ class Executor(ReadyIndex):
         self.slots.limiters.configure(limits)
         self._retry_limit_waiters()
 
+    def share_gpus(self, lane: str, count: int) -> None:
+        """Let a lane that declares no GPUs share the `count` GPUs of this machine with other such lanes."""
+        if self.slots.limiters.share_gpus(lane, count):
+            self._retry_limit_waiters()
+
     def _declare_limit(self, limit: Limit) -> None:
         """Set the limit that a lane's or a handler's own spec declares."""
         if self.slots.limiters.declare(limit):

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from wsaios.kernel.policy import Priority
 from wsaios.kernel.ports.ledger import TaskView
 from wsaios.kernel.states import State
+from wsaios.kernel.tasks.limit import MACHINE
 from wsaios.kernel.tasks.parked import Parked
 from wsaios.kernel.tasks.task import Shard, Task
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
@@ -67,7 +68,10 @@ def bottlenecks(core: Core, view: TaskView, task: Task) -> list[Bottleneck]:
     ]
     for name in names:
         scope, _, value = name.partition(":")
-        windows = [window for window in waiting if _SCOPE_OF_WINDOW[scope](window) == value]
+        if name == MACHINE:
+            windows = [window for window in waiting if limiters.shares_gpus(window.shard, window.lane)]
+        else:
+            windows = [window for window in waiting if _SCOPE_OF_WINDOW[scope](window) == value]
         constraints.append(Bottleneck(windows, partial(executor.forecast.wait_for_limit_us, name, options, handler)))
     if key:
         windows = [window for window in waiting if window.shard.concurrency_key == key]

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from wsaios.kernel.tasks.limit import EACH, MILLION, TASKS, Limit, LimitView, millionths
+from wsaios.kernel.tasks.limit import EACH, GPU, MACHINE, MILLION, TASKS, Limit, LimitView, millionths
 from wsaios.kernel.tasks.task import CALLBACK_HANDLER, Shard
 from wsaios.scheduler.components.executor.limits.adaptive import AdaptiveLimit
 from wsaios.scheduler.components.executor.limits.limiter import Limiter, cost_of
@@ -45,6 +45,7 @@ class Limiters:
         self._declared: dict[str, Limit] = {}
         # For each lane that workers share, the handlers that run on those workers.
         self._on_workers: dict[str, frozenset[str]] = {}
+        self._machine_lanes: set[str] = set()
         # The limiters of the previous executor, until their successors have taken over their token buckets.
         self._inherited: dict[str, Limiter] = {}
         self._by_scope: dict[Scope, tuple[Limiter, ...]] = {}
@@ -90,6 +91,18 @@ class Limiters:
             self._apply_definitions()
         return self.declare(Limit(f"leader:{lane}", running)) or handlers_changed
 
+    def share_gpus(self, lane: str, count: int) -> bool:
+        """Count a lane's local calls against the machine's GPUs; return whether anything changed."""
+        is_new = lane not in self._machine_lanes
+        if is_new:
+            self._machine_lanes.add(lane)
+            self._apply_definitions()
+        return self.declare(Limit(MACHINE, {GPU: float(count)})) or is_new
+
+    def shares_gpus(self, shard: Shard, lane: str) -> bool:
+        """Return whether the limit on the machine's GPUs applies to the shard's tasks in the lane."""
+        return lane in self._machine_lanes and shard.handler not in self._on_workers.get(lane, ())
+
     def of(self, shard: Shard, lane: str) -> tuple[Limiter, ...]:
         """Return the limiters that apply to the shard's tasks in the lane.
 
@@ -105,6 +118,8 @@ class Limiters:
                 names.append(f"tenant:{shard.tenant}")
             if lane in self._on_workers and shard.handler not in self._on_workers[lane]:
                 names.append(f"leader:{lane}")
+            if self.shares_gpus(shard, lane):
+                names.append(MACHINE)
             if shard.concurrency_key:
                 names.append(f"key:{shard.concurrency_key}")
             limiters = [self._limiter(name) for name in names]

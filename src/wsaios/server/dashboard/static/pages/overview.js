@@ -3,9 +3,10 @@
 import { get, items } from "../lib/api.js";
 import { chart } from "../lib/chart.js";
 import { h, update } from "../lib/dom.js";
-import { duration, number, sum } from "../lib/format.js";
+import { duration, number, percent, sum } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
+import { hasRole, ownTenant } from "../lib/roles.js";
 import { points, sampleReader, span, unsuccessful } from "../lib/samples.js";
 import { cost, money } from "../lib/usage.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
@@ -67,15 +68,45 @@ async function spending() {
   return Promise.all(periods.map(tile));
 }
 
+const gibibytes = (bytes) => number(bytes / 2 ** 30, 1);
+const gpuMemory = ({ memory_used_bytes: used, memory_total_bytes: total }) =>
+  total == null ? "–" : `${gibibytes(used)} / ${gibibytes(total)} GiB`;
+
+/** Return the GPUs of this server and, for those who may list the workers, of every worker. */
+async function readGpus() {
+  const [own, workers] = await Promise.all([
+    items("/gpus"),
+    // The page stays useful while no scheduler answers for the workers.
+    hasRole("admin") && !ownTenant() ? items("/workers").catch(() => []) : [],
+  ]);
+  const gpus = [
+    ...own.map((gpu) => ({ ...gpu, machine: t("This server") })),
+    ...workers.flatMap((worker) => worker.gpus.map((gpu) => ({ ...gpu, machine: worker.id }))),
+  ];
+  // Processes on one machine report the same GPUs.
+  return gpus.filter((gpu) => gpu === gpus.find(({ uuid }) => uuid === gpu.uuid));
+}
+
+function gpuCard(gpus) {
+  const columns = [
+    [t("Machine"), (gpu) => gpu.machine, "wrap long"],
+    ["GPU", (gpu) => `${gpu.index}: ${gpu.name}`, "wrap"],
+    [t("Utilization"), (gpu) => percent(gpu.utilization), "number"],
+    [t("GPU memory"), gpuMemory, "number"],
+  ];
+  return h("div", {}, gpus.length > 0 && card(t("GPUs"), table(gpus, columns)));
+}
+
 export function overviewPage({ root, signal }) {
   const readSamples = sampleReader();
   return poll(signal, async () => {
-    const [overview, samples, batches, attention, spent] = await Promise.all([
+    const [overview, samples, batches, attention, spent, gpus] = await Promise.all([
       get("/overview", { size: "false" }),
       readSamples(),
       items("/batches", { limit: 5 }),
       items("/attention").then(attentionList, unavailableList),
       spending(),
+      readGpus(),
     ]);
     const { running = 0, ...waiting } = overview.live;
     const { failed_steps: failedSteps } = overview;
@@ -94,6 +125,7 @@ export function overviewPage({ root, signal }) {
       ),
       tiles(...spent),
       charts(samples, overview.ended.succeeded),
+      gpuCard(gpus),
       card(t("Latest batches"), table(batches, batchColumns(), noBatches())),
       note(t("Apart from “Failed”, the counts and the charts include the steps of functions and workflow runs.")),
       note(t("The charts show up to an hour, since the server started. Latency is from submission to result.")),
