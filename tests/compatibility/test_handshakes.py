@@ -9,6 +9,8 @@ import pytest
 
 from wsaios import AsyncClient, Scheduler, __version__
 from wsaios.kernel.errors import WrongVersion
+from wsaios.kernel.functions.durable import StepRecord
+from wsaios.scheduler import requests
 from wsaios.scheduler.api import http_frames
 from wsaios.server.app import Server
 from wsaios.system import files
@@ -121,3 +123,9 @@ def test_a_released_service_accepts_the_header_of_this_client():
     protocol, version = http_frames.VERSION.split(" ")
     assert http_frames.VERSION_HEADER == "WSAIOS-Version"
     assert a_release_accepts(int(protocol), version)
+
+
+def test_a_call_sends_the_fields_that_only_a_released_scheduler_reads():
+    assert list(msgspec.to_builtins(requests.LoadSteps(1, 2, ""))) == ["steps_load", 1, 2, "", False, True]
+    _, _, _, _, ran_us = msgspec.to_builtins(requests.SaveStep(1, 2, StepRecord("pay", "step")))
+    assert ran_us == 0

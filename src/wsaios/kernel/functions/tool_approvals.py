@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import msgspec
 
-from wsaios.kernel.functions.durable import StepRecord, approves
+from wsaios.kernel.functions.durable import approves
 from wsaios.kernel.functions.step_names import APPROVE
 
 _ANSWER_KEYS: Final = frozenset({"approved", "reason", "arguments"})
@@ -26,12 +26,6 @@ def shown_call(step: str, show: bytes) -> ShownCall | None:
         return msgspec.json.decode(show, type=ShownCall)
     except msgspec.DecodeError:
         return None
-
-
-def is_editable(step: StepRecord) -> bool:
-    """Return whether a step is an approval whose answer may change arguments."""
-    call = shown_call(step.name, step.show) if step.show else None
-    return call is not None and bool(call.editable)
 
 
 def edits_in(answer: object) -> dict[str, Any]:

@@ -3,7 +3,6 @@
 import asyncio
 from datetime import timedelta
 
-import msgspec
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
@@ -162,21 +161,3 @@ async def test_a_timeout_is_reported_as_it_was_given(scheduler, monkeypatch):
     task = await scheduler.submit("order")
     with pytest.raises(errors.TaskFailed, match=r"no event 'paid' within 0\.01 s"):
         await task.result(LIMIT_S)
-
-
-async def test_a_scheduler_that_does_not_tell_its_time_dates_the_steps_itself(scheduler, monkeypatch):
-    answer = Connection.answer
-
-    async def without_time(connection, request):
-        reply = await answer(connection, request)
-        return msgspec.structs.replace(reply, now_us=None) if isinstance(request, LoadSteps) else reply
-
-    monkeypatch.setattr(Connection, "answer", without_time)
-
-    async def handler(context: Context):
-        await context.step("first", asyncio.sleep, DELAY_S)
-        await context.step("second", nothing)
-
-    first, second = await steps_of(scheduler, handler)
-    assert first.ended_at - first.started_at > timedelta(seconds=DELAY_S * 0.9)
-    assert second.started_at > first.started_at

@@ -6,20 +6,18 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.integration.engines.durable.conftest import LIMIT_S, in_state, suspended
+from tests.integration.engines.durable.conftest import LIMIT_S, in_state
 from tests.integration.sdk.agents.helpers import approvals_of, failure_of
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import lines_of, say, stop_while_shipping
 from tests.polling import eventually
 from wsaios import Context, RetryAfter
 from wsaios.clients import durable, step
-from wsaios.engines.invoke.durable.replay import stored_steps
 from wsaios.kernel.chats.history import UNFINISHED
 from wsaios.kernel.errors import IdempotencyConflict
 from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.scheduler.core.durable.chats import Chats
 from wsaios.scheduler.core.state.chat_messages import INTERRUPTS
-from wsaios.scheduler.requests import LoadSteps
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.agents import remembered
 
@@ -342,29 +340,3 @@ async def test_deleting_a_chat_waits_for_its_tool_and_leaves_the_other_chats(on_
     assert [listed.name for listed in await on_each_database.chats()] == ["T-10"]
     assert await earlier_lines(chat) == []
     assert await earlier_lines(other) == ["user: Hi", "assistant: Done"]
-
-
-async def test_a_worker_of_the_last_release_runs_neither_a_turn_nor_an_edited_call(scheduler, monkeypatch):
-    # A handler with a timeout is suspended as soon as it waits.
-    @scheduler.handler(max_attempts=1, timeout_s=LIMIT_S)
-    async def refunding(context: Context, chat: str = "") -> str:
-        with durable(context, conversation="one"):
-            return await shop.refund(400)
-
-    def old_request(*fields, knows_chats):
-        return LoadSteps(*fields, knows_chats=False)
-
-    @scheduler.handler()
-    async def plain(context: Context) -> int:
-        return await context.step("only", lambda: 1)
-
-    edited = await scheduler.submit("refunding")
-    (wait,) = await approvals_of(edited)
-    await suspended(edited)
-    monkeypatch.setattr(stored_steps, "LoadSteps", old_request)
-    await edited.signal(wait.name, {"approved": True, "arguments": {"amount": 40}})
-
-    for refused in (edited, await scheduler.chat("refunding", "T-1").send("Refund")):
-        assert "upgrade that worker" in str(await failure_of(refused))
-    assert await (await scheduler.submit("plain")).result(LIMIT_S) == 1
-    assert shop.effects == []

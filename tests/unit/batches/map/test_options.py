@@ -30,7 +30,6 @@ def test_every_flag_of_batch_run_is_an_option_or_is_refused_with_a_reason():
         "out",
         "overwrite",
         "json",
-        "max_tokens",
         "explode",
         "fields_only",
         "delete_earlier",

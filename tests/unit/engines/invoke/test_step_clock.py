@@ -16,10 +16,6 @@ def machine(monkeypatch):
     return at
 
 
-def test_no_step_is_dated_until_the_scheduler_has_told_its_time(machine):
-    assert StepClock().start_us() is None
-
-
 def test_steps_that_begin_at_once_have_different_starts(machine):
     clock = StepClock()
     clock.observe(1000 * S)

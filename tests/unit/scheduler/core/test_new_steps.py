@@ -21,7 +21,7 @@ def running(rig):
 
 
 def store(rig, ref, *names):
-    rig.step(*(WriteStep(name, *ref, StepRecord(name, "step", "succeeded"), 0) for name in names))
+    rig.step(*(WriteStep(name, *ref, StepRecord(name, "step", "succeeded")) for name in names))
 
 
 def asks_for(rig, ref, name, kind="call", *, is_alone=True):

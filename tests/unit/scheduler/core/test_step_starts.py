@@ -1,4 +1,4 @@
-"""The core takes a step's start from its call. It dates those of a worker of release 0.15.0 itself."""
+"""The core takes a step's start from its call."""
 
 import pytest
 
@@ -23,16 +23,9 @@ def stored_step(function):
 
 def test_a_dated_step_is_answered_with_its_end(function):
     step = StepRecord("pay", "step", "succeeded", started_us=5)
-    function.step(WriteStep("pay", function.task, function.fence, step, 700))
+    function.step(WriteStep("pay", function.task, function.fence, step))
     step = stored_step(function)
     assert (step.started_us, step.ended_us) == (5, function.replies["pay"])
-
-
-def test_an_undated_step_starts_its_run_time_before_its_end(function):
-    function.step(WriteStep("pay", function.task, function.fence, StepRecord("pay", "step", "succeeded"), 700))
-    assert function.replies["pay"] is True
-    step = stored_step(function)
-    assert step.ended_us - step.started_us == 700
 
 
 @pytest.mark.parametrize("kind", ["call", "sleep"])

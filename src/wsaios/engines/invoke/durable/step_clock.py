@@ -18,20 +18,16 @@ class StepClock:
     """
 
     def __init__(self) -> None:
-        self._offset_us: int | None = None
+        self._offset_us = -_counter_us()
         self._last_us = 0
 
     def observe(self, scheduler_us: int) -> None:
         """Note a time that the scheduler's clock has passed. All further starts are later."""
-        offset_us = scheduler_us - _counter_us()
-        if self._offset_us is None or offset_us > self._offset_us:
-            self._offset_us = offset_us
+        self._offset_us = max(self._offset_us, scheduler_us - _counter_us())
         self._last_us = max(self._last_us, scheduler_us)
 
-    def start_us(self) -> int | None:
-        """Return the start of a step that begins now, or None if the scheduler hasn't told its time."""
-        if self._offset_us is None:
-            return None
+    def start_us(self) -> int:
+        """Return the start of a step that begins now. The scheduler's time must have been observed."""
         self._last_us = max(self._last_us + 1, _counter_us() + self._offset_us)
         return self._last_us
 
