@@ -65,7 +65,7 @@ class _Anything(dict[str, object]):
             "sqlite",
             (
                 "e08a7f1f 5a6cc06d efaf50b8 6fcaef16 e53fb2c3 e988340d d04d261b b260a863 98d194f1 e58f8682 68c1d09f"
-                " 27dab52c 3d2ce590 1545d53b 83720209 0adf57a9 66180895 a71604c7"
+                " 27dab52c 3d2ce590 1545d53b 83720209 0adf57a9 66180895 e95bcaa7"
             ),
         ),
         (

@@ -20,7 +20,8 @@ FROM fact WHERE component = 'plan' AND value IS NOT NULL;
 
 -- The work that needs a lineage. A child is what a durable function has started, and `passed` is the part of its usage that
 -- its parent's record includes.
-CREATE TEMP TABLE work (id INTEGER PRIMARY KEY, kind, parent, is_child, is_capped, is_unfinished, is_row, spend, passed);
+CREATE TEMP TABLE work (id INTEGER PRIMARY KEY, kind, parent INTEGER, is_child, is_capped, is_unfinished, is_row, spend, passed);
+CREATE INDEX temp.work_by_parent ON work (parent);
 
 WITH task AS (
     SELECT id, shard, body, true AS is_unfinished FROM live WHERE id IN (SELECT value FROM listed WHERE list = 'function')
@@ -47,7 +48,9 @@ SELECT id, 'run', NULL, false, false, true, false, NULL, NULL FROM run
 WHERE id IN (SELECT run FROM goal_cycle UNION SELECT parent FROM work);
 
 -- The name of each account (kernel/ids.py).
-CREATE TEMP TABLE named AS
+CREATE TEMP TABLE named (id INTEGER PRIMARY KEY, name TEXT UNIQUE);
+
+INSERT INTO named
 SELECT id, kind || '_' || (
     SELECT group_concat(substr('0123456789abcdefghjkmnpqrstvwxyz', (number.id >> bits.value & 31) + 1, 1), '' ORDER BY bits.key)
     FROM json_each('[60,55,50,45,40,35,30,25,20,15,10,5,0]') AS bits

@@ -1,4 +1,4 @@
-"""Cancelling work together with all that it has started, and converting the caps that old releases stored.
+"""Cancelling work together with all that it has started.
 
 The caps themselves are checked in `dispatch`.
 """
