@@ -40,8 +40,13 @@ def guard_secrets(value: Any, place: str = "") -> None:
 
 
 def _read_masked(place: str, mask: str | bytes) -> str | bytes:
+    """Raise, unless pydantic itself reads the secret in order to hash it or to mask it again.
+
+    Only the caller tells the two apart, because pydantic calls the same method without arguments. Raising for every
+    caller would fail a handler that merely returns or logs a model whose secret it never reads. Returning a placeholder
+    to every caller would let a handler go on without its secret.
+    """
     caller = sys._getframe(1)  # noqa: SLF001  # documented
-    # Pydantic itself reads a secret to print it or to mask it again, which a model with an unread one must survive.
     if caller.f_globals.get("__name__", "").startswith("pydantic.") and caller.f_code.co_name != "__eq__":
         return mask
     raise _MaskedSecret(
