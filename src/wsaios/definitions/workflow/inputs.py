@@ -51,7 +51,7 @@ def bind_input(definition: Definition, given: Mapping[str, object] | None) -> di
     Raises:
         InvalidInput: the message lists every value that is missing, undeclared or does not match its declaration.
     """
-    values = checked(dict(given or {}), "input")
+    values = checked({} if given is None else dict(given), "input")
     assert isinstance(values, dict)  # the argument was a dict
     shown = values.pop(SHOWN, None)
     _complete(definition, values)

@@ -1,6 +1,5 @@
 """Store the result of a step as JSON, and give it back with the type that its function declares."""
 
-import sys
 from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any
@@ -13,18 +12,11 @@ from wsaios.engines.invoke.signatures.masked_secrets import guard_secrets
 from wsaios.kernel.codec.changes import changes_in
 from wsaios.kernel.codec.hints import decode_value_hints, encode_value_hints, has_secret
 from wsaios.kernel.codec.json_text import JsonWriter
+from wsaios.kernel.codec.rejection import Rejection
 from wsaios.kernel.codec.restoring import restored
 from wsaios.kernel.codec.typed import Convert, converter_of, is_json_type, members
 from wsaios.kernel.functions.durable import StepError, StepRecord
 from wsaios.kernel.tasks.task import Failure
-
-
-class Rejection(dict[str, Any]):
-    """The data of an event whose ``approved`` is false. Unlike a plain dict, it doesn't pass ``if answer:``."""
-
-    def __bool__(self) -> bool:
-        # These modules test whether a dict is empty by its truth, and would write a rejection as ``{}``.
-        return sys._getframe(1).f_globals.get("__name__") in {"json.encoder", "pprint"}  # noqa: SLF001  # documented
 
 
 def put_result(step: StepRecord, function: Callable[..., Any], value: object, writer: JsonWriter) -> None:
