@@ -411,7 +411,8 @@ def _started(
     path = [path_entry or folder for path_entry in entries if isinstance(path_entry, str)]
     # `multiprocessing` uses the same private function; there is no public one.
     flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # noqa: SLF001
-    homes = [(name, str(Path(sys.modules[name].__path__[0]).parent)) for name in ("msgspec", "wsaios")]
+    packages = ("lazy_loader", "msgspec", "wsaios")
+    homes = [(name, str(Path(sys.modules[name].__path__[0]).parent)) for name in packages]
     argv = [str(argument) for argument in sys.argv]
     config = json.dumps([msgspec.to_builtins(boot), homes, path, argv]).encode("ascii")
     # Pass it in a file: with a long `sys.argv` it would not fit into one argument.
