@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import chain, islice
+from itertools import batched, chain, islice
 from typing import Final
 
 import msgspec
@@ -126,8 +126,8 @@ async def with_inputs(inspector: Inspector, batch: Batch, page: list[RowResult],
         return page
     rows = []
     size_bytes = 0
-    for first in range(0, len(page), _ARGUMENTS_PER_QUERY):
-        part = {decode(row.id): row for row in page[first : first + _ARGUMENTS_PER_QUERY]}
+    for some in batched(page, _ARGUMENTS_PER_QUERY, strict=False):
+        part = {decode(row.id): row for row in some}
         payloads = await inspector.payloads(list(part))
         for task_id, row in part.items():
             payload = payloads.get(task_id)
