@@ -131,7 +131,12 @@ class InvalidInput(CallerError, ValueError):
 
 
 class InputError(InvalidInput):
-    """An input file has an error; `where` gives its location in `source`."""
+    """An input file has an error; `where` gives its location in `source`.
+
+    If the file's encoding is ambiguous, `readings` has each likely encoding with a sample of the text in it.
+    """
+
+    readings: Sequence[tuple[str, str]] = ()
 
     def __init__(self, source: str, where: str, reason: str) -> None:
         location = f"{source}, {where}" if where else source

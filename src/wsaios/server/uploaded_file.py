@@ -87,7 +87,7 @@ class _BoundedTables(_BoundedTable, JoinedTable):
 
 
 def _expanded_size(content: Content) -> int:
-    """Return the size of a gzip file or workbook when it is unpacked, or any size above the limit."""
+    """Return the size of a compressed file or workbook when it is unpacked, or any size above the limit."""
     size_bytes = 0
     for size_bytes in accumulate(map(len, content.chunks())):
         if size_bytes > MAX_EXPANDED_BYTES:

@@ -1,6 +1,5 @@
 """The bytes of a file or stream, which can be read any number of times, also side by side."""
 
-import gzip
 import hashlib
 import io
 import os
@@ -9,18 +8,15 @@ import stat
 import tempfile
 import threading
 import weakref
-import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Any, Final, cast
+from typing import IO, Any, Final
 
 from wsaios.kernel.errors import InputError
+from wsaios.tables.compression import decompressed
 
 CHUNK_BYTES: Final = 1 << 18
-"""A progress callback that receives the number of bytes read so far."""
-
-_GZIP: Final = b"\x1f\x8b"
 
 
 class Content:
@@ -61,7 +57,7 @@ class Content:
     @contextmanager
     def open(self) -> Iterator[IO[bytes]]:
         """Open the decompressed bytes at their start."""
-        with self._stored() as stored, _decompressed(stored) as stream:
+        with self._stored() as stored, decompressed(stored, self.name) as stream:
             yield stream
 
     def chunks(self) -> Iterator[bytes]:
@@ -89,8 +85,6 @@ class Content:
     def _reporting(self) -> Iterator[None]:
         try:
             yield
-        except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-            raise InputError(self.name, "", f"the gzip data is damaged or incomplete: {error}") from error
         except OSError as error:
             raise InputError(self.name, "", f"it cannot be read: {error.strerror or error}") from error
 
@@ -101,12 +95,6 @@ def _is_pipe(stream: IO[bytes]) -> bool:
         return stat.S_ISFIFO(os.fstat(stream.fileno()).st_mode)
     except OSError, AttributeError:
         return False
-
-
-def _decompressed(stored: IO[bytes]) -> IO[bytes]:
-    is_gzip = stored.read(len(_GZIP)) == _GZIP
-    stored.seek(0)
-    return cast(IO[bytes], gzip.GzipFile(fileobj=stored, mode="rb")) if is_gzip else stored
 
 
 class _Cursor(io.RawIOBase):

@@ -142,7 +142,7 @@ def test_the_encoding_is_detected_and_noted(tmp_path, labels, encoding):
     (tmp_path / "book.csv").write_bytes("\r\n".join(labels).encode(encoding))
     file = read_labels_file("book.csv", tmp_path)
     assert list(file.labels) == labels
-    assert file.notes[0].startswith(f"read as {encoding}")
+    assert file.notes == (f"the encoding is {encoding.upper()}",)
 
 
 def test_an_ambiguous_encoding_is_refused_without_the_option_of_the_input(tmp_path):

@@ -3,6 +3,7 @@
 import gzip
 import io
 import zipfile
+from compression import zstd
 from pathlib import Path
 
 import docx
@@ -90,6 +91,7 @@ def test_our_own_outputs_are_skipped_with_a_note():
     "name, content, text",
     [
         ("a.md", "\ufeff# One\r\n\r\nTwo", "# One\n\nTwo"),
+        ("a.html.zst", zstd.compress(b"<p>a &amp; b"), "a & b"),
         ("a.txt.gz", gzip.compress("Größe".encode("utf-16")), "Größe"),
         (
             "a.html",
@@ -227,8 +229,14 @@ def test_a_note_counts_the_documents_by_extension_and_names_a_far_larger_one():
     ]
 
 
-@pytest.mark.parametrize("suffix", [".md", ".csv"])
-def test_each_guessed_encoding_is_given_with_its_files(suffix):
+@pytest.mark.parametrize(
+    "suffix, expected",
+    [
+        (".md", ["the encoding is CP1252: 'a.md', 'c.md'", "the encoding is GB18030: 'b.md'"]),
+        (".csv", ["a.csv: the encoding is CP1252 (and in 1 other file)", "b.csv: the encoding is GB18030"]),
+    ],
+)
+def test_each_detected_encoding_of_several_files_is_named(suffix, expected):
     texts = {
         "a": ("Grüße", "cp1252"),
         "b": ("质量很好，下次还会再来买", "gbk"),
@@ -237,8 +245,7 @@ def test_each_guessed_encoding_is_given_with_its_files(suffix):
     }
     write({f"in/{name}{suffix}": f"text\n{text}".encode(encoding) for name, (text, encoding) in texts.items()})
     notes = notes_of("in")
-    assert f"read as cp1252: 'a{suffix}' (as in 'Grüße'), 'c{suffix}' (as in 'Köln');" in notes
-    assert f"read as gb18030: 'b{suffix}' (as in '质量很好，下次还会再来买');" in notes
+    assert [note for note in expected if note not in notes] == []
 
 
 def test_an_empty_file_among_tables_is_named():

@@ -3,8 +3,11 @@
 import gzip
 import io
 import json
+import lzma
 import os
+import sys
 import zipfile
+from compression import zstd
 from datetime import datetime
 from decimal import Decimal
 
@@ -55,6 +58,10 @@ def values(table):
         ("in.csv", CSV.replace("id,prompt", "id ,prompt "), "'id ', 'prompt ' as 'id', 'prompt'"),
         ("in.csv.gz", gzip.compress(CSV.encode()), ""),
         ("in.jsonl.gz", gzip.compress(JSONL.encode("utf-16")), "UTF-16"),
+        ("in.tsv.xz", lzma.compress(TSV.encode()), ""),
+        ("in.json.ZST", zstd.compress(JSONL.encode()), "JSON Lines"),
+        ("in", zstd.compress(CSV[:20].encode()) + zstd.compress(CSV[20:].encode()), ""),
+        ("pzstd.csv.zst", b"\x50\x2a\x4d\x18\x04\0\0\0size" + zstd.compress(CSV.encode()), ""),
         ("in.json", JSONL, "JSON Lines"),
         ("in.jsonl", json.dumps(ROWS, indent=1), ""),
         ("in.json", json.dumps(COLUMNS, indent=1), "columns"),
@@ -156,7 +163,7 @@ def test_text_has_one_row_a_line_and_a_csv_without_a_header_is_noted():
 def test_an_encoding_is_detected_even_if_its_first_sign_comes_late(text, encoding):
     table = opened(("a" * 99 + "\n").encode() * (CHUNK_BYTES // 90) + text.encode(encoding), "in.txt")
     assert values(table)[-1] == {"prompt": text}
-    assert f"read as {encoding}" in table.notes[0]
+    assert table.notes[0].endswith(f"the encoding is {encoding.upper()}")
 
 
 @pytest.mark.parametrize(
@@ -173,6 +180,7 @@ def test_an_ambiguous_encoding_is_refused_with_both_readings(text, encoding, det
         opened(b"plain\n" + data, "in.txt")
     for name in (detected, "cp1252"):
         assert f"""if it says '{data.decode(name).strip()}', add encoding="{name}";""" in str(refusal.value)
+    assert refusal.value.readings == [(name, data.decode(name).strip()) for name in (detected, "cp1252")]
     assert values(opened(data, "in.txt", encoding=encoding)) == [{"prompt": text}]
 
 
@@ -266,6 +274,10 @@ def test_an_invalid_option_is_named(option, value):
         ("in.csv", "id,prompt,prompt\na,b,c\n", r"2 columns named 'prompt'; choose among them as 'prompt \(1\)', "),
         ("in.csv", "id,prompt\na,Hello, you\nb,Yes, no\n", "3 fields, but the header has 2"),
         ("in.csv.gz", gzip.compress(CSV.encode())[:-9], "gzip data is damaged"),
+        ("in.csv.xz", lzma.compress(CSV.encode())[:-9], "xz data is damaged"),
+        ("in.csv.xz", b"\xfd7zXZ\0" + bytes(40), "xz data is damaged"),
+        ("in.csv.zst", zstd.compress(CSV.encode())[:-9], "zstd data is damaged"),
+        ("in.csv.zst", b"\x28\xb5\x2f\xfd" + b"\xff" * 40, "zstd data is damaged"),
         ("in.xls", b"\xd0\xcf\x11\xe0\xa1\xb1", "save it as .xlsx"),
         ("in.jsonl", f"```json\n{JSONL}```", "code fence"),
         ("in.json", '{"id": [1], "prompt": []}', "differ in length"),
@@ -275,6 +287,13 @@ def test_an_invalid_option_is_named(option, value):
 def test_what_cannot_be_read_is_refused_with_its_cause(name, data, reason):
     with pytest.raises(InputError, match=reason):
         values(opened(data, name))
+
+
+def test_a_python_without_the_decompressor_says_so(monkeypatch):
+    data = lzma.compress(CSV.encode())
+    monkeypatch.setitem(sys.modules, "lzma", None)
+    with pytest.raises(InputError, match="this Python was built without lzma; decompress the file"):
+        opened(data, "in.csv.xz")
 
 
 @pytest.mark.parametrize("depth", [300, 100_000])

@@ -52,7 +52,8 @@ class WrongValue(msgspec.Struct, omit_defaults=True):
 class Problem(msgspec.Struct, omit_defaults=True):
     """An error, as in RFC 9457. `type` ends in the name of the error; `errors` lists every wrong value.
 
-    `code` is the cause for programs, and `options` are the options that `detail` names.
+    `code` is the cause for programs, and `options` are the options that `detail` names. If a file's encoding is
+    ambiguous, `readings` has a sample of its text for each likely encoding.
     """
 
     type: str
@@ -62,6 +63,7 @@ class Problem(msgspec.Struct, omit_defaults=True):
     errors: list[WrongValue] = []
     code: str = ""
     options: list[str] = []
+    readings: dict[str, str] = {}
 
 
 def status_of(error: Exception) -> int:
@@ -104,7 +106,10 @@ def problem_of(error: Exception) -> Problem:
     elif is_private(error):
         detail = "the scheduler is not available; try again, or see the server's log"
     options = [] if is_private(error) else [field_spelling(Option(name)) for name in error.options]
-    return Problem(f"urn:wsaios:error:{name}", title, status, detail, _wrong_values(error), error.code, options)
+    readings = dict(error.readings) if isinstance(error, errors.InputError) else {}
+    return Problem(
+        f"urn:wsaios:error:{name}", title, status, detail, _wrong_values(error), error.code, options, readings
+    )
 
 
 def problem_response(error: Exception) -> Response:

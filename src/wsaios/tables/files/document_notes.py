@@ -10,7 +10,7 @@ from wsaios.kernel.message import option
 from wsaios.kernel.reports.views import amount
 from wsaios.tables.documents.document import Document
 from wsaios.tables.documents.reading import MAIL_SUFFIX, suffix_of
-from wsaios.tables.file_notes import MAX_NAMED, encoding_notes, file_list
+from wsaios.tables.file_notes import MAX_NAMED, file_list
 
 ATTACH_SCANS: Final = option("attach_scans", value=True)
 OCR: Final = option("ocr", value=True)
@@ -27,7 +27,6 @@ class DocumentNotes:
         self._lengths = array("q", [-1]) * len(names)
         self._failed: set[int] = set()
         self._unread: dict[int, str] = {}
-        self._guesses: dict[str, tuple[str, str]] = {}
         self._names_by_note = defaultdict[str, list[str]](list)
         self._scans = self._attached = 0
         self._for_ocr = 0
@@ -58,14 +57,11 @@ class DocumentNotes:
             self._unread[index] = document.unread
         if document.note and not is_attached:
             self._names_by_note[document.note].append(repr(self._names[index]))
-        if document.guessed_encoding is not None:
-            self._guesses[self._names[index]] = document.guessed_encoding
 
     def lines(self, failed_rows: Collection[int]) -> Iterator[str]:
         """Yield the notes on the recorded documents. `failed_rows` are the numbers of further ones that fail."""
         yield from self._counts()
         yield from self._far_larger()
-        yield from encoding_notes(self._guesses)
         for note, noted in self._names_by_note.items():
             yield f"{note}: {file_list(noted)}"
         for index, unread in sorted(self._unread.items())[:MAX_NAMED]:

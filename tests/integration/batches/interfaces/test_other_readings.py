@@ -49,7 +49,7 @@ def guess(patch, encoding):
             raise InputError(source, "", "the encoding is ambiguous")
         if encoding not in {"cp1252", "gb18030"}:
             findings.adjusted.add("encoding")
-        findings.guessed_encoding = (encoding, "")
+        findings.guessed_encoding = encoding
         return encoding
 
     patch.setattr(detection, "detect_encoding", detect)

@@ -730,6 +730,26 @@ def test_the_file_options_unfold_when_an_error_asks_for_one(page, key, tmp_path)
     expect(page.locator("#first-rows td").first).to_have_text("Bardzo miła obsługa")
 
 
+@pytest.mark.parametrize("chinese", [False, True], ids=["English", "Chinese"])
+def test_a_reading_of_an_ambiguous_file_is_chosen_with_the_keyboard(page, key, tmp_path, chinese):
+    (tmp_path / "in.csv").write_bytes("prompt\n<b>Miła obsługa\n".encode("cp1250"))
+    t = open_form(page, key, chinese=chinese)
+    page.get_by_label(t("Model"), exact=True).select_option("model/echo")
+    page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "in.csv")
+    choices = page.get_by_role("group", name=t("Encoding")).get_by_role("button")
+    expect(choices).to_have_text(["<b>Miła obsługa cp1250", "<b>Mi³a obs³uga cp1252"])
+    expect(page.locator("main .original")).to_have_count(0)
+    choices.last.focus()
+    page.keyboard.press("Shift+Tab")
+    page.keyboard.press("Enter")
+    expect(page.locator("#first-rows td")).to_have_text(["<b>Miła obsługa"])
+    expect(choices).to_have_count(0)
+    expect(page.get_by_label(t("Encoding"))).to_be_focused()
+    expect(page.get_by_label(t("Encoding"))).to_have_value("cp1250")
+    press(page, t("Start batch"))
+    expect(page.locator(".rows td.answer")).to_have_text(["<b>Miła obsługa"])
+
+
 def test_the_form_answers_the_refusals_of_an_encoding_and_of_braces(page, key, tmp_path):
     (tmp_path / "in.csv").write_bytes("prompt,language\nBardzo miła obsługa,French\n".encode("cp1250"))
     open_form(page, key)

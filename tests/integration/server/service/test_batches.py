@@ -1,6 +1,7 @@
 import csv
 import gzip
 import json
+from compression import zstd
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -90,6 +91,7 @@ def test_too_many_rows_are_refused(http):
         ("rows.csv", "a,b\n1,2\n3,\n", {}),
         ("rows.csv", "x,y,other\n1,2,\n3,1,\n", {"map": ["a=x", "b=y"]}),
         pytest.param("rows.csv.gz", gzip.compress(b"a;b;c\n1;2;x\n3;1;y\n"), {}, id="gzip"),
+        pytest.param("rows.csv.zst", zstd.compress(b"a;b;c\n1;2;x\n3;1;y\n"), {}, id="zstd"),
         ('数据 "May".json', '[{"a": 1, "b": 2}, {"a": 3}]', {}),
         ("rows.jsonl", '{"a": 1, "b": 2}\n{"a": 3}\n', {}),
     ],

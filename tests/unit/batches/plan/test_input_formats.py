@@ -4,7 +4,9 @@ import gzip
 import hashlib
 import io
 import json
+import lzma
 import sys
+from compression import zstd
 from types import SimpleNamespace
 
 import pytest
@@ -40,7 +42,9 @@ FILES = {
     "in.json": lambda: json.dumps(dict(enumerate(ROWS))).encode(),
     "in.xlsx": workbook,
     "in.xlsx.gz": lambda: gzip.compress(workbook()),
+    "in.xlsx.zst": lambda: zstd.compress(workbook()),
     "in.parquet": parquet,
+    "in.parquet.xz": lambda: lzma.compress(parquet()),
 }
 
 

@@ -8,6 +8,7 @@ from typing import Final
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import option
+from wsaios.tables.compression import COMPRESSED_SUFFIXES
 from wsaios.tables.detection import SUFFIXES
 from wsaios.tables.files.file_set import FileSet
 from wsaios.tables.files.opening import names_of
@@ -42,4 +43,4 @@ def _may_be_one_text(request: BatchRequest, file: Source, table: InputTable) -> 
     if STANDARD_INPUT in names_of(request.source) or isinstance(file, FileSet) or table.kind in {"xlsx", "parquet"}:
         return False
     suffix = PurePath(file.name).suffix.lower()
-    return suffix == ".txt" or suffix not in {*SUFFIXES, ".gz"}
+    return suffix == ".txt" or suffix not in {*SUFFIXES, *COMPRESSED_SUFFIXES}

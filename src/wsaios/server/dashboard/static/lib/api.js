@@ -21,15 +21,17 @@ export const credential = {
 /**
  * A failed request. `status` is 0 if the server did not answer. `code` is the cause that it names,
  * `options` are the options that it mentions, and `wrongValues` have a `pointer` into the request and a `detail`.
+ * `readings` has a sample of a file's text for each encoding that it may have.
  * `errorText` shows it in the page's language.
  */
 export class ApiError extends Error {
-  constructor(status, message, retryAfterS = 0, code = "", options = [], wrongValues = []) {
+  constructor(status, message, retryAfterS = 0, { code = "", options = [], errors = [], readings = {} } = {}) {
     super(message);
     this.status = status;
     this.code = code;
     this.options = options;
-    this.wrongValues = wrongValues;
+    this.wrongValues = errors;
+    this.readings = readings;
     this.retryAfterS = retryAfterS;
   }
 
@@ -77,14 +79,7 @@ export async function request(path, { query = {}, key = credential.get(), header
   const problem = await response.json().catch(() => ({}));
   if (response.status === 401 && key === credential.get()) credential.forget();
   const retryAfterS = Number(response.headers.get("Retry-After")) || 0;
-  throw new ApiError(
-    response.status,
-    problem.detail ?? `HTTP ${response.status}`,
-    retryAfterS,
-    problem.code,
-    problem.options,
-    problem.errors,
-  );
+  throw new ApiError(response.status, problem.detail ?? `HTTP ${response.status}`, retryAfterS, problem);
 }
 
 /** Keep every digit of an integer that is too large for a number, where the browser can. */

@@ -7,7 +7,8 @@ const MAX_CHARS = 4000;
 // While a message is matched, one character for private use stands for each file name or quoted value.
 const FIRST_MASK = 0xe000;
 const MASK = /[\ue000-\uf8ff]/g;
-const FILE_NAME = /^[^:;\n]*[^:;\s]\.(?:csv|tsv|txt|jsonl?|ndjson|xls[xm]?|parquet|gz|md|html?)(?=[:,] | and \d)/;
+const FILE_NAME =
+  /^[^:;\n]*[^:;\s]\.(?:csv|tsv|txt|jsonl?|ndjson|xls[xm]?|parquet|gz|xz|zst|md|html?)(?=[:,] | and \d)/;
 const QUOTED = /(?<!\w)(?:'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*")(?!\w)/;
 const MASKED = new RegExp([FILE_NAME, QUOTED, MASK].map(({ source }) => source).join("|"), "gi");
 

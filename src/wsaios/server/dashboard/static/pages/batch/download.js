@@ -7,7 +7,7 @@ import { hasRole } from "../../lib/roles.js";
 import { busy } from "../../lib/widgets.js";
 
 const FORMATS = { csv: "CSV", xlsx: "Excel", jsonl: "JSON Lines", parquet: "Parquet" };
-const EXTENSION = /\.(csv|tsv|txt|json|jsonl|ndjson|xlsx|xlsm|parquet)(\.gz)?$/i;
+const EXTENSION = /\.(csv|tsv|txt|json|jsonl|ndjson|xlsx|xlsm|parquet)(\.(gz|xz|zst))?$/i;
 
 const inputName = ({ meta, id }) => text(meta.file ?? meta.name ?? id);
 

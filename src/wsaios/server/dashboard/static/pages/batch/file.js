@@ -192,6 +192,30 @@ function offerSheets(form, { sheet, sheets }) {
   select.value = chosen;
 }
 
+function chooseEncoding(form, encoding) {
+  const input = form.elements.encoding;
+  input.value = encoding;
+  // The chosen button is about to disappear, so the focus goes to the field that it has filled.
+  revealFileOptions(form, { options: ["encoding"] });
+  input.focus();
+  input.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+/** Return a button for each reading of a file whose encoding is ambiguous. */
+function readingChoices(form, readings = {}) {
+  const buttons = Object.entries(readings).map(([encoding, sample]) =>
+    h(
+      "button",
+      { type: "button", onclick: () => chooseEncoding(form, encoding) },
+      h("bdi", {}, sample),
+      " ",
+      h("small", {}, encoding),
+    ),
+  );
+  const question = h("legend", {}, t("Encoding"));
+  return buttons.length > 0 && h("fieldset", { id: "readings" }, question, buttons);
+}
+
 function showPreview(form, preview, error) {
   const { columns = [], rows = [], notes = [], sheets = [] } = preview;
   update(
@@ -202,6 +226,7 @@ function showPreview(form, preview, error) {
       columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
       error && h("p", { class: "error" }, errorText(Object.assign(error, { format: inFormWords }))),
     ),
+    readingChoices(form, error?.readings),
     notes.map((words) => h("p", { class: "file-note" }, noteOnFile(words))),
   );
   update(form.querySelector("#columns"), choices(...columns.map((name) => [name])));

@@ -1,0 +1,64 @@
+"""Recognise and open data that is compressed with gzip, xz or zstd."""
+
+import gzip
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import IO, Any, Final, NamedTuple
+
+from wsaios.kernel.errors import InputError
+
+COMPRESSED_SUFFIXES: Final = (".gz", ".xz", ".zst")
+_GZIP: Final = b"\x1f\x8b"
+_XZ: Final = b"\xfd7zXZ\0"
+_ZSTD: Final = (b"\x28\xb5\x2f\xfd", b"\x50\x2a\x4d\x18")
+"""A frame, and the skippable frame that pzstd writes first."""
+
+
+class _Codec(NamedTuple):
+    name: str
+    open: Callable[[IO[bytes]], Any]
+    errors: tuple[type[Exception], ...]
+
+
+def uncompressed_name(name: str) -> str:
+    """Return a file's name in lower case, without the extension of its compression."""
+    name = name.lower()
+    return name.rpartition(".")[0] if name.endswith(COMPRESSED_SUFFIXES) else name
+
+
+@contextmanager
+def decompressed(stored: IO[bytes], source: str) -> Iterator[IO[bytes]]:
+    """Open the decompressed bytes of a seekable stream. Its first bytes say whether and how it is compressed.
+
+    Raises:
+        InputError: the data is damaged, or this Python cannot decompress it.
+    """
+    start = stored.read(len(_XZ))
+    stored.seek(0)
+    try:
+        codec = _codec_of(start)
+    except ImportError as error:
+        raise InputError(source, "", f"this Python was built without {error.name}; decompress the file") from error
+    if codec is None:
+        yield stored
+        return
+    try:
+        with codec.open(stored) as stream:
+            yield stream
+    except (EOFError, *codec.errors) as error:
+        raise InputError(source, "", f"the {codec.name} data is damaged or incomplete: {error}") from error
+
+
+def _codec_of(start: bytes) -> _Codec | None:
+    if start.startswith(_GZIP):
+        return _Codec("gzip", gzip.open, (gzip.BadGzipFile, zlib.error))
+    if start.startswith(_XZ):
+        import lzma  # noqa: PLC0415 - an optional part of Python
+
+        return _Codec("xz", lzma.open, (lzma.LZMAError,))
+    if start.startswith(_ZSTD):
+        from compression import zstd  # noqa: PLC0415 - an optional part of Python
+
+        return _Codec("zstd", zstd.open, (zstd.ZstdError,))
+    return None
