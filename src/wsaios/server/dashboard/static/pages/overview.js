@@ -6,7 +6,7 @@ import { h, update } from "../lib/dom.js";
 import { duration, number, percent, sum } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { poll } from "../lib/live.js";
-import { hasRole, ownTenant } from "../lib/roles.js";
+import { hasRole } from "../lib/roles.js";
 import { points, sampleReader, span, unsuccessful } from "../lib/samples.js";
 import { cost, money } from "../lib/usage.js";
 import { card, heading, note, table, tiles } from "../lib/widgets.js";
@@ -77,7 +77,7 @@ async function readGpus() {
   const [own, workers] = await Promise.all([
     items("/gpus"),
     // The page stays useful while no scheduler answers for the workers.
-    hasRole("admin") && !ownTenant() ? items("/workers").catch(() => []) : [],
+    hasRole("global admin") ? items("/workers").catch(() => []) : [],
   ]);
   const gpus = [
     ...own.map((gpu) => ({ ...gpu, machine: t("This server") })),
