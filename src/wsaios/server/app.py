@@ -80,6 +80,7 @@ class Server:
             open_export=partial(BatchExport.open, specs=registry.specs),
             log=view.log,
             endpoint_health=registry.models.endpoint_health,
+            placements=registry.models.placements,
             endpoint_health_as_of=registry.models.endpoint_health_as_of,
             endpoint_calls=registry.models.endpoint_calls,
             cached_share=view.metrics().cached_share,

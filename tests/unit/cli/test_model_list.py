@@ -28,7 +28,13 @@ def test_models_are_listed_with_their_servers_and_prices_and_without_secrets(tmp
     assert list(found) == ["chat", "own", "small", *built_in]
     assert "genai-prices" in found["chat"]["price"]
     assert found["own"]["price"].startswith("1 in, 2 out")
-    assert found["small"] == {"name": "small", "backend": "transformers", "runs_on": "this machine", "price": None}
+    assert found["small"] == {
+        "name": "small",
+        "backend": "transformers",
+        "runs_on": "this machine",
+        "price": None,
+        "placements": [],
+    }
     text = CliRunner().invoke(app, ["model", "list"]).stdout
     assert "http://127.0.0.1:8000/v1" in text
     assert "secret" not in text

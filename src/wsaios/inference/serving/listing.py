@@ -22,12 +22,14 @@ class ListedModel(msgspec.Struct, frozen=True):
     Attributes:
         runs_on: Its servers' URLs without their secrets, or the machine that loads it.
         price: Its price and where that came from; None if it has none.
+        placements: The device and the dtype of each instance that a running scheduler has loaded.
     """
 
     name: str
     backend: str
     runs_on: str
     price: str | None = None
+    placements: list[str] = []
 
 
 def list_models(config: Config) -> list[ListedModel]:

@@ -206,6 +206,11 @@ class Models:
         model = self.served.get(name)
         return [] if model is None else model.backend.health_as_of()
 
+    def placements(self, name: str) -> list[str]:
+        """Describe the device and the dtype of each loaded instance of a local model."""
+        model = self.served.get(name)
+        return [] if model is None else [placement.description for placement in model.pool.placements]
+
     def outages(self) -> EndpointOutages:
         """Return the unhealthy endpoints, and the models whose servers are back."""
         outages = EndpointOutages()

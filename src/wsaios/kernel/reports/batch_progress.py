@@ -58,6 +58,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         revisions: For a model with several endpoints, a digest that changes when other endpoints get its calls.
         falls_back: Whether it is a model in whose place a fallback answers now.
         model_and_server: For a model, what the function of that name returns; empty if it is not known.
+        placements: For a model that the scheduler has loaded itself, the device and the dtype of each instance.
     """
 
     required: tuple[str, ...]
@@ -74,3 +75,4 @@ class HandlerInfo(msgspec.Struct, frozen=True):
     revisions: dict[str, str] = {}
     falls_back: bool = False
     model_and_server: str = ""
+    placements: list[str] = []

@@ -85,6 +85,7 @@ export const modelList = (page) =>
         "text",
       ],
       [t("Endpoints"), (model) => (model.endpoints.length ? endpointStates(model) : "–")],
+      [t("Device"), ({ placements }) => placements.join("; ") || "–", "wrap"],
       [t("In use"), ({ load }) => (load ? `${load.busy} / ${load.slots}` : "–"), "number"],
       [t("Waiting"), ({ load }) => load?.waiting ?? "–", "number"],
       [t("Cached input"), (model) => percent(model.cached_share), "number"],
