@@ -361,6 +361,14 @@ def test_only_a_digest_or_another_output_file_shows_that_the_files_are_others(co
     command(*FLOW, "--out", "june.jsonl")
 
 
+def test_a_run_that_had_no_files_is_another_job(command):
+    pause_workflow(command)
+    command(*FLOW, "--reread")
+    command(*FLOW[:3], "--input", 'rows=[{"text": "Basel"}, {"text": "Chur"}]', *ONE_ROW, status=75)
+    write({"in.csv": "id,text\na,Sion\n"})
+    assert "SION" in command(*FLOW)
+
+
 def test_a_run_is_corrected_by_naming_another_encoding(command, provider):
     pause_workflow(command)
     command(*FLOW, "--encoding", "cp1252")
