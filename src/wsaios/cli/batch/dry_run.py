@@ -9,12 +9,16 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from wsaios.batches.costs.changes import is_same_command
 from wsaios.batches.costs.estimate import estimate_alone, estimate_plan
+from wsaios.batches.costs.history import sealed_batches
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.plan.planner import BatchPlan, prepare
 from wsaios.batches.progress.displays import progress_for, reading_progress
 from wsaios.batches.results.tally import describe_rows
-from wsaios.cli.batch.deletion_preview import answers_to_delete, describe_deletion
+from wsaios.batches.run.batch_marks import BatchMarks
+from wsaios.batches.run.replaced_batches import is_of_job
+from wsaios.cli.common.client_records import ClientRecords
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.definitions.batch_definitions import no_effect
@@ -23,9 +27,14 @@ from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.inference.formats.refusals import BREAKPOINT
 from wsaios.inference.serving.cost_estimates import Preview, WayEstimate
 from wsaios.kernel.costs.usage import format_cost
+from wsaios.kernel.errors import LedgerUnavailable, WsaiosError
+from wsaios.kernel.ids import decode
 from wsaios.kernel.reports.views import amount
+from wsaios.kernel.states import State
+from wsaios.kernel.tasks.task import DEFAULT_TENANT
 from wsaios.ledger.location import is_service
 from wsaios.registry.working_dir import ledger_from
+from wsaios.sdk.client.client import AsyncClient
 from wsaios.sdk.open_host import open_host
 
 _WAYS: Final = {
@@ -45,7 +54,7 @@ def print_preview(
     url = ledger_from(Path.cwd(), ledger)
     with only_json() if as_json else nullcontext():
         plan, estimate = asyncio.run(_estimate(request, url, checks_out=checks_out, quiet=quiet))
-        deleted = asyncio.run(answers_to_delete(plan, url)) if request.delete_earlier else None
+        deleted = asyncio.run(_answers_to_delete(plan, url)) if request.delete_earlier else None
     model = str(plan.request.model)
     if as_json:
         fields = plain(estimate)
@@ -59,7 +68,7 @@ def print_preview(
         print_lines(map(printable, _lines(estimate, model, price_hint=hint if model in plan.models.served else None)))
         print_lines(_example_lines(plan, estimate))
         if request.delete_earlier:
-            print_lines([f"--delete-earlier: {describe_deletion(deleted, estimate.reused)}"])
+            print_lines([f"--delete-earlier: {_describe_deletion(deleted, estimate.reused)}"])
         if (folds := plan.request.folds) is not None:
             asked = amount(estimate.fold_rows, "further row")
             print_lines(
@@ -146,3 +155,41 @@ def _side_by_side(ways: list[WayEstimate]) -> Iterator[str]:
     widths = [max(len(row[column]) for row in rows) for column in range(3)]
     for way, read, written, note in rows:
         yield f"  {way:<{widths[0]}}  {read:>{widths[1]}}  {written:>{widths[2]}}  {note}".rstrip()
+
+
+async def _answers_to_delete(plan: BatchPlan, url: str) -> dict[str, int] | None:
+    """Return the number of answers in each batch that a successful run would delete; None if that is unknown."""
+    if plan.files is None or plan.request.sample is not None or plan.request.limit is not None:
+        return {}
+    try:
+        async with AsyncClient(url) as client:
+            return await _count_answers(plan, client)
+    except WsaiosError as error:
+        return {} if isinstance(error, LedgerUnavailable) and error.is_missing else None
+
+
+async def _count_answers(plan: BatchPlan, client: AsyncClient) -> dict[str, int]:
+    tenant = "" if is_service(client.url) else DEFAULT_TENANT  # a service chooses the tenant by the key
+    batches = [view async for view in sealed_batches(client.asked, tenant=tenant) if is_of_job(plan, view)]
+    if not plan.request.fresh:  # which starts a new batch, and cancels an unfinished one
+        continued = next((view for view in batches if is_same_command(plan, view.meta)), None)
+        batches = [view for view in batches if view.finished and view is not continued]
+    marks = BatchMarks(ClientRecords(client))
+    return {
+        view.id: view.ended.get(State.SUCCEEDED.word, 0)
+        for view in batches
+        if not await marks.is_shared(decode(view.id, "batch"))
+    }
+
+
+def _describe_deletion(answers: dict[str, int] | None, reused: int) -> str:
+    """Describe the result of `_answers_to_delete`, for a run that reuses this many answers."""
+    if answers is None:
+        return "can't tell what it would delete, because the ledger can't be read"
+    if not answers:
+        return "would delete nothing"
+    batches = f"{len(answers):,} earlier {'batch' if len(answers) == 1 else 'batches'}"
+    text = f"would delete {batches} with {amount(sum(answers.values()), 'answer')}; this run reuses {reused:,}"
+    # The batches may have copies of each other's answers, so only the largest gives a safe bound.
+    dropped = max(answers.values()) - reused
+    return f"{text}, so at least {dropped:,} won't be carried over" if dropped > 0 else text
