@@ -2,9 +2,11 @@
 
 import asyncio
 import os
+import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -14,7 +16,6 @@ from wsaios.bootstrap.lanes import chosen_slots
 from wsaios.bootstrap.shared_lanes import COPY_LANE
 from wsaios.engines.invoke.leader import IN_WORKER
 from wsaios.engines.invoke.schema import arguments_schema
-from wsaios.engines.remote.load_average import estimated_load
 from wsaios.engines.remote.messages import Load, Offer, Registration
 from wsaios.engines.remote.worker import Worker
 from wsaios.kernel.monitoring.gpus import mean_utilization
@@ -177,4 +178,21 @@ class CopyWorker:
     async def _measure(self) -> Load:
         self._time_left.refresh()
         gpus = self._gpus.latest()
-        return replace(estimated_load(), gpu=mean_utilization(gpus), gpus=gpus)
+        return replace(_estimated_load(), gpu=mean_utilization(gpus), gpus=gpus)
+
+
+def _estimated_load() -> Load:
+    """Return the load average per processor, and the share of memory in use. What the system does not tell is 0.
+
+    This does without psutil, which only the extras for brokers install.
+    """
+    cpu = 0.0
+    memory = 0.0
+    if sys.platform != "win32":
+        with suppress(OSError):
+            cpu = min(1.0, os.getloadavg()[0] / (os.cpu_count() or 1))
+    with suppress(OSError, KeyError):
+        lines = map(str.split, Path("/proc/meminfo").read_text("ascii").splitlines())
+        sizes = {name: int(size) for name, size, *_ in lines}
+        memory = 1 - sizes["MemAvailable:"] / sizes["MemTotal:"]
+    return Load(cpu, memory)
