@@ -10,7 +10,7 @@ import msgspec
 from tests.simulation.event_worker import Worker
 from tests.simulation.virtual_time import VirtualTimeLoop
 from tests.unit.scheduler.rig import NOW_US, Rig
-from wsaios.engines.invoke.durable import connection, journal, step_clock, timers
+from wsaios.engines.invoke.durable import connection, step_clock, timers
 from wsaios.kernel.errors import Unacknowledged
 from wsaios.kernel.ports.engine import AttemptRef, WorkerLost
 from wsaios.kernel.ports.events import Reported
@@ -141,7 +141,6 @@ def play(history):
         with (
             patch.object(connection, "time", clock),
             patch.object(timers, "time", clock),
-            patch.object(journal, "time", clock),
             patch.object(step_clock, "time", clock),
         ):
             try:

@@ -6,7 +6,10 @@ import time
 from pathlib import Path
 
 import wsaios
+from wsaios.engines.local.process import lane
 
+# The booking in the pool never stops, so it is killed after this time.
+lane.UNDO_GRACE_S = 1.0
 scheduler = wsaios.Scheduler(lanes={"default": 20, "thread": 20, "process": 1}, grace_s=0)
 without_handlers = wsaios.Scheduler(lanes={"default": 20, "thread": 20, "process": 1}, grace_s=0)
 LONG_BACKOFF = {"backoff_initial_s": 1e6, "backoff_max_s": 1e6}

@@ -6,18 +6,13 @@ from typing import Final
 from wsaios.kernel.functions.durable import OPEN_UNDOS, open_undos_key
 from wsaios.kernel.ids import encode
 from wsaios.kernel.monitoring.attention import AttentionItem
-from wsaios.kernel.ports.ledger import RecordsBetween, RecordsByKey
+from wsaios.kernel.ports.ledger import RecordsBetween
 from wsaios.kernel.reports.views import amount
 from wsaios.scheduler.requests import MAX_LIST
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 
 _MAX_NAMED: Final = 10
 _LAST_CHARACTER: Final = "\U0010ffff"
-
-
-async def has_open_undos(reads: AsyncReads, tenant: str, task_id: int) -> bool:
-    """Return whether a task has failed, and has undos that a cancellation would run."""
-    return bool((await reads.asked(RecordsByKey(OPEN_UNDOS, (open_undos_key(tenant, task_id),), 0))).records)
 
 
 async def open_undo_items(reads: AsyncReads, tenant: str) -> list[AttentionItem]:

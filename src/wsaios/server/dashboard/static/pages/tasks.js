@@ -60,11 +60,7 @@ function briefDetails({ failure, note, reason, cleans_up }) {
 
 function stateCell({ state, is_step, cleans_up }) {
   const tag = (words, tone) => h("span", { class: "badge", "data-state": tone }, words);
-  return [
-    badge(state),
-    is_step && tag(t("Step"), "pending"),
-    cleans_up && tag(t("Undo"), "cancelled"),
-  ];
+  return [badge(state), is_step && tag(t("Step"), "pending"), cleans_up && tag(t("Undo"), "cancelled")];
 }
 
 export function taskList(page) {
