@@ -57,11 +57,19 @@ class UndoBlock(_Block):
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         self._block.end()
         if error_type is None:
-            await self._journal.close_undo(self._block)
+            await self._close()
         elif issubclass(error_type, asyncio.CancelledError):
             self._journal.blocks.cancel(self._block)
         else:
             self._journal.blocks.leave(self._block)
+
+    async def _close(self) -> None:
+        try:
+            await self._journal.close_undo(self._block)
+        except asyncio.CancelledError:
+            # To the function, this looks like any other cancellation of the block.
+            self._journal.blocks.cancel(self._block)
+            raise
 
     def __enter__(self) -> NoReturn:
         self._refuse()

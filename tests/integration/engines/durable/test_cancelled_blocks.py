@@ -105,6 +105,18 @@ async def test_a_block_that_is_still_running_at_the_return_is_undone(scheduler, 
     branches[0].cancel()
 
 
+async def test_a_block_that_is_cancelled_while_its_undo_is_being_closed_is_undone(scheduler, hotel):
+    @scheduler.handler()
+    async def trip(context: Context):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None) as limit, context.on_cancel("free", "free"):
+                await context.step("hold", hotel.hold)
+                limit.reschedule(0)
+
+    await run(scheduler, "trip")
+    assert hotel.effects == ["hold", "free"]
+
+
 async def test_nested_blocks_are_undone_newest_first(scheduler, hotel):
     scheduler.add_handler("note", lambda what: hotel.effects.append(what))  # noqa: PLW0108  # it needs a named parameter
 
