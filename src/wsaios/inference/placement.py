@@ -10,7 +10,7 @@ class Placement(msgspec.Struct, frozen=True):
         device: Torch's name of the device, such as ``cpu`` or ``cuda:0``.
         dtype: The type of the weights, such as ``bfloat16``.
         memory_mib: The size of the weights or, on a GPU, the most memory that torch has held there so far.
-        hardware: The product name of a GPU; empty for any other device.
+        hardware: The product name of a GPU. For the CPU, it says if torch cannot use a GPU that the machine has.
         choices: The devices among which `device` was chosen.
         batch_size: The number of rows per call that keeps the device busy; None if the backend's default does.
         calls: The number of calls at a time that keeps it busy. With 2, one call is prepared while another runs.

@@ -16,6 +16,7 @@ from wsaios.inference.placement import Placement
 from wsaios.kernel.errors import ModelUnavailable
 from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
+from wsaios.system.gpus import visible_gpus
 from wsaios.system.shielding import shielded
 
 Create = Callable[[int], Awaitable[Instance]]
@@ -192,7 +193,8 @@ class _Member:
             pool.check_fit()
             await pool.budget.reserve(self, pool.size_mib, pool.devices)
             model = await self._create()
-            async with pool.budget.choosing if len(pool.devices) != 1 and pool.chooses_device else nullcontext():
+            has_choice = pool.chooses_device and len(await asyncio.to_thread(visible_gpus)) > 1
+            async with pool.budget.choosing if has_choice else nullcontext():
                 await model.load()
             self._model = model
             if (placement := model.placement) is not None:

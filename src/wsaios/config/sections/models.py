@@ -93,16 +93,19 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         system: The system text of tasks that give none.
         params: Request parameters for every task, such as ``temperature``.
         running: The most concurrent calls. By default the sum of its endpoints' `running`, or else 32 for a server and
-            `pool_size` for a local model.
+            `pool_size` for a local model, or twice that for a classifier or an embedding model on a GPU.
         batch_size: The most rows in one call. By default 32 for embeddings and transformers models, and otherwise 1.
+            On a GPU, a transformers model takes up to 1,024 once it has loaded.
         timeout_s: The time limit for a whole response, by default 600. A stream times out after this much silence.
         options: Keyword arguments for the constructor of a class, or for loading a transformers model.
-        batch_tokens: The most tokens in one batch of a local model (by default 32,768), or in one embeddings request.
+        batch_tokens: The most tokens in one batch of a local model, or in one embeddings request. For a local model
+            the default is 32,768, but a language model on a GPU takes what fits into a third of the free memory.
         pool_size: The number of instances of a local model.
-        memory_mib: The memory that each instance needs. By default the size of its weights.
+        memory_mib: The memory that each instance needs. By default the size of its weights or, on a GPU, its peak
+            so far.
         preload: Whether to load the model when the scheduler starts, rather than for its first task.
-        device: Where a transformers model runs, such as ``cpu`` or ``cuda:1``. By default the GPUs in turn, or else the
-            CPU.
+        device: Where a transformers model runs, such as ``cpu`` or ``cuda:1``. By default the GPU with the most
+            free memory, or else the CPU.
         process: Whether each instance of a class runs in a worker process.
         requests_per_minute: A limit on requests. Without it, the limit that the server announces applies.
         tokens_per_minute: A limit on tokens. Without it, the limit that the server announces applies.
@@ -183,7 +186,7 @@ class PoolConfig(msgspec.Struct, frozen=True):
     """The ``[model_pool]`` table.
 
     Attributes:
-        memory_mib: The memory that all loaded local models may use together.
+        memory_mib: The memory that all loaded local models may use together on each device.
     """
 
     memory_mib: _Mib | None = None

@@ -10,6 +10,7 @@ import transformers
 from msgspec.structs import replace
 
 from wsaios.inference.placement import Placement
+from wsaios.system.gpus import visible_gpus
 
 BATCH_TOKENS: Final = 32_768
 """The most tokens that a model reads in one pass. That keeps any device busy, and needs little memory."""
@@ -35,8 +36,12 @@ class Device:
         self.is_cuda = self.name.startswith("cuda")
         self._sharing = -(-pool_size // len(self._choices))
         self._limit_mib = limit_mib
+        self._hardware = ""
         if self.is_cuda:
             torch.cuda.set_device(self.name)
+            self._hardware = torch.cuda.get_device_name()
+        elif wanted is None and visible_gpus():
+            self._hardware = f"torch {torch.__version__} cannot use this machine's GPU"
 
     @property
     def max_padding(self) -> int:
@@ -73,8 +78,7 @@ class Device:
         weights = list(model.parameters())
         dtype = str(weights[0].dtype).removeprefix("torch.") if weights else "no weights"
         size_bytes = sum(tensor.numel() * tensor.element_size() for tensor in weights)
-        hardware = torch.cuda.get_device_name() if self.is_cuda else ""
-        return Placement(self.name, dtype, -(-size_bytes // _MIB), hardware, self._choices, batch_size, calls)
+        return Placement(self.name, dtype, -(-size_bytes // _MIB), self._hardware, self._choices, batch_size, calls)
 
     def encoder_placement(self, model: Any) -> Placement:
         """Describe a model that answers in one pass. A GPU is done with that before the next call could be prepared."""

@@ -9,6 +9,7 @@ import pytest
 from tests.integration.inference.models.worker_models import OnFakeGpu
 from tests.polling import eventually
 from wsaios import Scheduler
+from wsaios.inference import pool
 from wsaios.inference.huggingface.backend import TransformersBackend
 from wsaios.inference.worker.model import WorkerModel
 from wsaios.kernel.errors import TaskFailed
@@ -161,3 +162,20 @@ async def test_a_pool_must_fit_on_the_devices_that_it_spreads_over(scheduler, ch
     scheduler.add_model("m", "transformers", options={"choices": choices}, memory_mib=150, pool_size=2)
     (answer,) = await answers(scheduler, "a")
     assert answer == "a" if fits else "needs 300 MiB" in str(answer)
+
+
+async def test_instances_that_choose_among_gpus_load_in_turn(scheduler, monkeypatch):
+    events = []
+    load = WorkerModel.load
+
+    async def noting_load(model):
+        events.append("begun")
+        await load(model)
+        events.append("loaded")
+
+    monkeypatch.setattr(WorkerModel, "load", noting_load)
+    monkeypatch.setattr(pool, "visible_gpus", lambda: TWO_GPUS)
+    for name in "ab":
+        scheduler.add_model(name, "transformers")
+    await asyncio.gather(*(answers(scheduler, "load", model=name) for name in "ab"))
+    assert events == ["begun", "loaded"] * 2

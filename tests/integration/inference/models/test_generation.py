@@ -3,13 +3,20 @@
 # ruff: noqa: PLC0415, SLF001  # most tests run without torch; these count the passes of the model
 
 import math
-import random
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
-from tests.integration.inference.models.backend import question
-from tests.integration.inference.models.tiny_models import SHAPES, VOCABULARY, load_generator, run, save_model, text_of
+from tests.integration.inference.models.tiny_models import (
+    SHAPES,
+    load_generator,
+    prompts_of,
+    question,
+    run,
+    save_model,
+    text_of,
+)
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical, pytest.mark.timeout(400)]
 LIMITS = [3, 14, 1, 7, 7, 20, 2, 5, 11, 4]
@@ -21,12 +28,6 @@ def one_thread(monkeypatch):
 
     monkeypatch.setenv("OMP_NUM_THREADS", "1")
     torch.set_num_threads(1)
-
-
-def prompts_of(prefix_length, lengths=(5, 40, 2, 9, 9, 17, 90, 3, 60, 33)):
-    chance = random.Random(0)
-    prefix = chance.choices(range(3, VOCABULARY), k=prefix_length)
-    return [prefix + chance.choices(range(3, VOCABULARY), k=length) for length in lengths]
 
 
 def alone(model, prompt, limit):
@@ -143,3 +144,36 @@ def test_scores_that_are_not_numbers_give_no_answer(tmp_path):
     generator._model.lm_head.weight.data[7] = math.nan
     with pytest.raises(FloatingPointError, match="dtype=float32"):
         run(generator, [question("5 6", temperature=1)])
+
+
+def test_the_gpu_with_the_most_free_memory_is_chosen(monkeypatch):
+    import torch
+
+    from wsaios.inference.huggingface.device import Device
+
+    total_and_used = {"cuda:0": (80, 70), "cuda:1": (24, 4), "cuda:2": (12, 0)}
+    answers = {
+        "is_available": lambda: True,
+        "device_count": lambda: len(total_and_used),
+        "get_device_properties": lambda gpu: SimpleNamespace(total_memory=total_and_used[gpu][0]),
+        "device_memory_used": lambda gpu: total_and_used[gpu][1],
+        "set_device": lambda _: None,
+        "get_device_name": lambda: "NVIDIA L4",
+    }
+    for name, answer in answers.items():
+        monkeypatch.setattr(torch.cuda, name, answer)
+    chosen, stated = (Device(wanted, 1, None).placement(torch.nn.Linear(1, 1)) for wanted in (None, "cuda"))
+    assert (chosen.description, chosen.choices) == ("cuda:1 (NVIDIA L4), float32", tuple(total_and_used))
+    assert (stated.device, stated.choices) == ("cuda:0", ("cuda:0",))
+
+
+def test_a_gpu_that_torch_cannot_use_is_mentioned(monkeypatch):
+    import torch
+
+    from wsaios.inference.huggingface import device
+
+    monkeypatch.setattr(device, "_available", lambda: ("cpu",))
+    monkeypatch.setattr(device, "visible_gpus", lambda: ["a GPU"])
+    fallen_back, stated = (device.Device(wanted, 1, None).placement(torch.nn.Linear(1, 1)) for wanted in (None, "cpu"))
+    assert "cannot use this machine's GPU" in fallen_back.description
+    assert stated.description == "cpu, float32"

@@ -2,7 +2,10 @@
 
 # ruff: noqa: PLC0415  # most tests run without torch
 
+import random
+
 from wsaios.inference.worker.child import Call
+from wsaios.kernel.ports.model import ModelInput
 
 VOCABULARY = 200
 _DECODER = {"hidden_size": 32, "intermediate_size": 48, "num_hidden_layers": 2, "num_attention_heads": 4}
@@ -18,14 +21,14 @@ SHAPES = {
 }
 
 
-def save_model(folder, architecture, **generation):
+def save_model(folder, architecture, shape=None, **generation):
     """Save a model whose answers end only at their limit."""
     import torch
     import transformers
     from tokenizers import Tokenizer, models, pre_tokenizers
 
     ends = {"pad_token_id": 0, "bos_token_id": None, "eos_token_id": None, "decoder_start_token_id": 0}
-    config = transformers.AutoConfig.for_model(architecture, vocab_size=VOCABULARY, **SHAPES[architecture], **ends)
+    config = transformers.AutoConfig.for_model(architecture, vocab_size=VOCABULARY, **SHAPES[architecture] | (shape or {}), **ends)
     kind = transformers.AutoModelForSeq2SeqLM if config.is_encoder_decoder else transformers.AutoModelForCausalLM
     torch.manual_seed(0)
     model = kind.from_config(config).eval()
@@ -38,15 +41,25 @@ def save_model(folder, architecture, **generation):
     return model
 
 
-def load_generator(folder, device="cpu"):
+def load_generator(folder, device="cpu", **options):
     from wsaios.inference.huggingface.generator import Generator
 
     where = {"wanted": device, "pool_size": 1, "limit_mib": None}
-    return Generator(source=str(folder), options={}, batch_tokens=None, chat=False, **where)
+    return Generator(source=str(folder), options=options, batch_tokens=None, chat=False, **where)
 
 
 def run(generator, inputs, finish=lambda *_: None):
     return generator.prepare(Call("generate", inputs, lambda: False, lambda *_: None, finish, ()))()
+
+
+def question(text, **params):
+    return ModelInput([{"role": "user", "content": text}], params)
+
+
+def prompts_of(prefix_length, lengths=(5, 40, 2, 9, 9, 17, 90, 3, 60, 33)):
+    chance = random.Random(0)
+    prefix = chance.choices(range(3, VOCABULARY), k=prefix_length)
+    return [prefix + chance.choices(range(3, VOCABULARY), k=length) for length in lengths]
 
 
 def text_of(tokens):
