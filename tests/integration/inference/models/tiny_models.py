@@ -28,7 +28,9 @@ def save_model(folder, architecture, shape=None, **generation):
     from tokenizers import Tokenizer, models, pre_tokenizers
 
     ends = {"pad_token_id": 0, "bos_token_id": None, "eos_token_id": None, "decoder_start_token_id": 0}
-    config = transformers.AutoConfig.for_model(architecture, vocab_size=VOCABULARY, **SHAPES[architecture] | (shape or {}), **ends)
+    config = transformers.AutoConfig.for_model(
+        architecture, vocab_size=VOCABULARY, **SHAPES[architecture] | (shape or {}), **ends
+    )
     kind = transformers.AutoModelForSeq2SeqLM if config.is_encoder_decoder else transformers.AutoModelForCausalLM
     torch.manual_seed(0)
     model = kind.from_config(config).eval()
