@@ -242,6 +242,16 @@ def test_the_task_of_a_cycle_is_charged_to_its_goal(ledger):
     assert ledger.records("accounts") == {}
 
 
+def test_a_row_below_a_goal_is_charged_only_as_part_of_its_batch(ledger):
+    ledger.add_task(MIDDLE, function())
+    add_child_batch(ledger, old_spend(1))
+    ledger.add_task(ROW, function(spend=old_spend(1)), batch=BATCH)
+    ledger.add_fact("accounts", "upgrade", [MIDDLE, ROW])
+    add_plan(ledger, task=MIDDLE)
+    ledger.migrate()
+    assert ledger.fact("progress", GOAL)["cost"] == 5
+
+
 @pytest.mark.parametrize("stored_terms", [None, Terms(started_work=True, stop=TEXT)])
 def test_the_run_of_a_cycle_and_its_steps_belong_to_the_goal(ledger, stored_terms):
     ledger.add_run(RUN)
