@@ -736,7 +736,7 @@ def test_a_reading_of_an_ambiguous_file_is_chosen_with_the_keyboard(page, key, t
     t = open_form(page, key, chinese=chinese)
     page.get_by_label(t("Model"), exact=True).select_option("model/echo")
     page.get_by_label(t("File"), exact=True).set_input_files(tmp_path / "in.csv")
-    choices = page.get_by_role("group", name=t("Encoding")).get_by_role("button")
+    choices = page.get_by_role("group", name=t("Which text is right?")).get_by_role("button")
     expect(choices).to_have_text(["<b>Miła obsługa cp1250", "<b>Mi³a obs³uga cp1252"])
     expect(page.locator("main .original")).to_have_count(0)
     choices.last.focus()

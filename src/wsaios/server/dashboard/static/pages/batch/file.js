@@ -212,7 +212,7 @@ function readingChoices(form, readings = {}) {
       h("small", {}, encoding),
     ),
   );
-  const question = h("legend", {}, t("Encoding"));
+  const question = h("legend", {}, t("Which text is right?"));
   return buttons.length > 0 && h("fieldset", { id: "readings" }, question, buttons);
 }
 
