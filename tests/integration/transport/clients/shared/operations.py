@@ -178,7 +178,7 @@ async def test_the_order_is_shown_and_changed_from_another_process(owner: Owner,
 async def test_limits_are_set_in_the_owner_and_hold_there(owner: Owner, client: AsyncClient) -> None:
     wanted = Limit("tenant:acme", {"tasks": 3}, {"requests": Rate(2, 3600.0)})
     assert [view.limit for view in await client.limit(wanted)] == [wanted]
-    tasks = [await client.submit("echo", {"value": place}, tenant="acme", resources={"gpu": 1}) for place in range(3)]
+    tasks = [await client.submit("echo", {"value": place}, tenant="acme", resources={"ram": 1}) for place in range(3)]
     for task in tasks[:2]:
         await task.result(timeout_s=20)
     assert (await tasks[2].why()).detail.startswith("limit 'tenant:acme' allows 2 requests per 3600 s, with 2 used")
