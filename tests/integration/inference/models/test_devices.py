@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import wsaios
 from tests.integration.inference.models.worker_models import OnFakeGpu
 from tests.polling import eventually
 from wsaios import Scheduler
@@ -17,8 +18,8 @@ from wsaios.kernel.errors import TaskFailed
 TWO_GPUS = ["cuda:0", "cuda:1"]
 
 
-@pytest.fixture
-async def scheduler(monkeypatch):
+@pytest.fixture(autouse=True)
+def fake_gpu(monkeypatch):
     async def create(backend, _index):
         runner = f"{OnFakeGpu.__module__}:OnFakeGpu"
         return WorkerModel(backend.model, runner, {"name": backend.model} | backend._config.options)  # noqa: SLF001
@@ -26,6 +27,10 @@ async def scheduler(monkeypatch):
     monkeypatch.setattr(TransformersBackend, "_kind", "generator")
     monkeypatch.setattr(TransformersBackend, "create", create)
     monkeypatch.setattr(TransformersBackend, "_version", lambda _: ["1"])
+
+
+@pytest.fixture
+async def scheduler():
     Path("wsaios.toml").write_text("[model_pool]\nmemory_mib = 200\n")
     async with Scheduler("sqlite:///work.db") as running:
         yield running
@@ -130,6 +135,22 @@ async def test_the_device_chooses_the_size_of_a_call_unless_the_user_has(schedul
     assert max(map(len, calls())) == size
 
 
+@pytest.mark.parametrize("options, size", [({}, 50), ({"batch_size": 32}, 32)])
+def test_the_device_chooses_the_size_for_map_too(options, size):
+    Path("wsaios.toml").write_text('[models.m]\nbackend = "transformers"\noptions = { batch_size = 50 }\n')
+    rows = [{"text": str(number)} for number in range(200)]
+    wsaios.map(rows, model="m", prompt="{text}", **options)
+    assert max(map(len, calls())) == size
+
+
+async def test_an_ordinary_error_of_one_row_keeps_the_instance(scheduler, capsys):
+    scheduler.add_model("m", "transformers")
+    good, refused = await answers(scheduler, "a", "refuse")
+    assert (good, "not for me" in str(refused)) == ("a", True)
+    assert capsys.readouterr().err.count("a model is loaded") == 1
+    assert calls() == [["a", "refuse"]]
+
+
 async def test_the_device_does_not_raise_a_limit_that_the_user_has_set(scheduler):
     scheduler.add_model("m", "transformers", options={"calls": 2}, running=1)
     await answers(scheduler, "load")
@@ -159,23 +180,25 @@ async def test_the_memory_limit_holds_for_each_device_and_counts_the_peak(schedu
 
 @pytest.mark.parametrize("choices, fits", [(TWO_GPUS, True), (TWO_GPUS[:1], False)])
 async def test_a_pool_must_fit_on_the_devices_that_it_spreads_over(scheduler, choices, fits):
-    scheduler.add_model("m", "transformers", options={"choices": choices}, memory_mib=150, pool_size=2)
+    scheduler.add_model("m", "transformers", options={"choices": choices, "memory_mib": 150}, pool_size=2)
     (answer,) = await answers(scheduler, "a")
     assert answer == "a" if fits else "needs 300 MiB" in str(answer)
 
 
-async def test_instances_that_choose_among_gpus_load_in_turn(scheduler, monkeypatch):
+@pytest.mark.parametrize("settings, second", [({}, "loaded"), ({"device": "cuda:0"}, "begun")])
+async def test_only_instances_that_choose_among_gpus_load_in_turn(scheduler, monkeypatch, settings, second):
     events = []
     load = WorkerModel.load
 
     async def noting_load(model):
         events.append("begun")
         await load(model)
+        await eventually(lambda: not settings or events.count("begun") == 2)
         events.append("loaded")
 
     monkeypatch.setattr(WorkerModel, "load", noting_load)
     monkeypatch.setattr(pool, "visible_gpus", lambda: TWO_GPUS)
     for name in "ab":
-        scheduler.add_model(name, "transformers")
+        scheduler.add_model(name, "transformers", **settings)
     await asyncio.gather(*(answers(scheduler, "load", model=name) for name in "ab"))
-    assert events == ["begun", "loaded"] * 2
+    assert events[:2] == ["begun", second]

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.placement import Placement
 from wsaios.kernel.ports.model import ModelOutput
 from wsaios.system import processes
@@ -57,11 +58,13 @@ class OnFakeGpu:
     def _run(self, call):
         self._note("run", call)
         texts = [given.text.partition("\n")[0] for given in call.inputs]
-        outputs = [ModelOutput(text, "stop", 2, 3) for text in texts]
+        outputs = [
+            InvalidRequest("not for me") if text == "refuse" else ModelOutput(text, "stop", 2, 3) for text in texts
+        ]
         for at, text in enumerate(texts):
             if text.startswith("grow"):
                 self._placement = replace(self._placement, memory_mib=150)
-            if not text.startswith("wait"):
+            if not text.startswith(("wait", "refuse")):
                 call.finish(at, outputs[at])
         if any(text.startswith("wait") for text in texts):
             while not (Path("go").exists() or call.cancelled()):
