@@ -8,6 +8,8 @@ import threading
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
+
 GIB = 1 << 30
 MIG = "MIG-7777"
 
@@ -22,49 +24,49 @@ class FakeNvml:
     NVMLError = NVMLError
     nvmlMemory_v2 = 2  # noqa: N815
 
-    def __init__(self, count):
+    def __init__(self, count: int) -> None:
         self.uuids = [f"GPU-a{number}{number}{number}" for number in range(count)]
-        self.denied = set()
+        self.denied: set[str] = set()
         self.answers = threading.Event()
         self.answers.set()
         self.inits = 0
 
-    def nvmlInit(self):
+    def nvmlInit(self) -> None:
         self.inits += 1
         if not self.uuids:
             raise NVMLError("NVML Shared Library Not Found")
 
-    def nvmlDeviceGetCount(self):
+    def nvmlDeviceGetCount(self) -> int:
         return len(self.uuids)
 
-    def nvmlDeviceGetHandleByIndex(self, index):
+    def nvmlDeviceGetHandleByIndex(self, index: int) -> str:
         return self.nvmlDeviceGetHandleByUUID(self.uuids[index])
 
-    def nvmlDeviceGetHandleByUUID(self, uuid):
+    def nvmlDeviceGetHandleByUUID(self, uuid: str) -> str:
         if uuid in self.denied or uuid not in {*self.uuids, MIG}:
             raise NVMLError("Not Found")
         return uuid
 
-    def nvmlDeviceGetName(self, _):
+    def nvmlDeviceGetName(self, _: str) -> str:
         return "NVIDIA H100"
 
-    def nvmlDeviceGetUUID(self, handle):
+    def nvmlDeviceGetUUID(self, handle: str) -> str:
         return handle
 
-    def nvmlDeviceGetUtilizationRates(self, handle):
+    def nvmlDeviceGetUtilizationRates(self, handle: str) -> SimpleNamespace:
         self.answers.wait()
         if handle == MIG:
             raise NVMLError("Not Supported")
         return SimpleNamespace(gpu=10 * (self.uuids.index(handle) + 1))
 
-    def nvmlDeviceGetMemoryInfo(self, handle, version):
+    def nvmlDeviceGetMemoryInfo(self, handle: str, version: int) -> SimpleNamespace:
         assert version == self.nvmlMemory_v2
         if handle == MIG:
             return SimpleNamespace(used=0, total=10 * GIB)
         return SimpleNamespace(used=(self.uuids.index(handle) + 1) * GIB, total=80 * GIB)
 
 
-def install(monkeypatch, count, visible=None):
+def install(monkeypatch: pytest.MonkeyPatch, count: int, visible: str | None = None) -> FakeNvml:
     """Give this process `count` GPUs, with `visible` as its ``CUDA_VISIBLE_DEVICES``."""
     nvml = FakeNvml(count)
     monkeypatch.setitem(sys.modules, "pynvml", nvml)
@@ -75,7 +77,7 @@ def install(monkeypatch, count, visible=None):
     return nvml
 
 
-def environment(folder, count, visible):
+def environment(folder: Path, count: int, visible: str) -> dict[str, str]:
     """Return the variables that give another process `count` GPUs. Its `pynvml` is written into `folder`."""
     driver = folder / "driver"
     driver.mkdir()
