@@ -46,19 +46,19 @@ def decompressed(stored: IO[bytes], source: str) -> Iterator[IO[bytes]]:
     try:
         with codec.open(stored) as stream:
             yield stream
-    except (EOFError, *codec.errors) as error:
+    except codec.errors as error:
         raise InputError(source, "", f"the {codec.name} data is damaged or incomplete: {error}") from error
 
 
 def _codec_of(start: bytes) -> _Codec | None:
     if start.startswith(_GZIP):
-        return _Codec("gzip", gzip.open, (gzip.BadGzipFile, zlib.error))
+        return _Codec("gzip", gzip.open, (EOFError, gzip.BadGzipFile, zlib.error))
     if start.startswith(_XZ):
         import lzma  # noqa: PLC0415 - an optional part of Python
 
-        return _Codec("xz", lzma.open, (lzma.LZMAError,))
+        return _Codec("xz", lzma.open, (EOFError, lzma.LZMAError))
     if start.startswith(_ZSTD):
         from compression import zstd  # noqa: PLC0415 - an optional part of Python
 
-        return _Codec("zstd", zstd.open, (zstd.ZstdError,))
+        return _Codec("zstd", zstd.open, (EOFError, zstd.ZstdError))
     return None
