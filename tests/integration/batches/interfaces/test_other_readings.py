@@ -217,16 +217,15 @@ def test_a_batch_that_sent_its_blank_rows_is_refused(provider):
         ask()
 
 
-def test_a_batch_that_sent_whole_floats_is_refused(provider):
+def test_a_batch_that_sent_whole_floats_continues_with_its_rows(provider):
     frame = pd.DataFrame({"text": ["a", "b", "c"], "stars": [5, None, 3]})
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(supplied, "_are_whole_floats", lambda _: False)
         with pytest.raises(wsaios.BatchStopped):
             ask(frame, prompt="{text}{stars}", max_cost=0.01)
-    with pytest.raises(InvalidInput, match="now reads differently"):
-        ask(frame, prompt="{text}{stars}")
-    ask(frame, prompt="{text}{stars}", reread=True)
-    assert provider.prompts == ["a5", "a5.0", "b", "c3"]
+    for _ in range(2):
+        assert list(ask(frame, prompt="{text}{stars}", max_cost=1)["result"]) == ["A5.0", "B", "C3.0"]
+    assert provider.prompts == ["a5.0", "b", "c3.0"]
 
 
 @pytest.mark.parametrize("max_cost, paid", [(0.05, 4), (0.07, 5)], ids=["in a fold", "between two folds"])
