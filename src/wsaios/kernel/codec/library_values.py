@@ -10,7 +10,6 @@ from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
-from wsaios.kernel.codec.rejection import Rejection
 from wsaios.kernel.codec.vectors import Vector
 
 _SUBCLASSED: Final[tuple[tuple[type, Any], ...]] = ((str, str.__str__), (int, int.__int__), (float, float.__float__))
@@ -25,8 +24,6 @@ def to_builtin(value: Any) -> Any:  # noqa: PLR0911  # one for each kind
     kind = type(value)
     if kind is Vector:
         return value.tolist()
-    if kind is Rejection:
-        return value.data
     if _is_path_or_url(kind):
         return str(value)
     if is_pydantic_model(kind):

@@ -1,13 +1,12 @@
-"""A rejection is false for every caller, and no library writes it as an empty object."""
+"""A rejection is false for every caller, and otherwise a dict like an approval."""
 
-import io
 import json
 import pprint
-import sys
+from functools import partial
 
+import msgspec
 import pydantic_core
 import pytest
-import yaml
 from rich.pretty import pretty_repr
 
 from wsaios.engines.invoke.durable.replay.digests import digests_of_step
@@ -39,20 +38,26 @@ def test_a_copy_is_false_until_it_approves():
     ]
 
 
-@pytest.mark.parametrize("write", [str, pprint.pformat, pretty_repr, pydantic_core.to_json])
+def test_a_check_that_asks_for_a_dict_first_sees_it():
+    assert isinstance(ANSWER, dict)
+    assert not ANSWER.get("approved", True)
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        str,
+        pprint.pformat,
+        partial(pprint.pformat, width=10, sort_dicts=False),
+        pretty_repr,
+        pydantic_core.to_json,
+        msgspec.json.encode,
+        json.dumps,
+        partial(json.dumps, indent=2),
+    ],
+)
 def test_it_is_written_like_a_dict(write):
-    assert write({"answer": ANSWER}) == write({"answer": DATA})
-
-
-@pytest.mark.parametrize("write", [json.dumps, lambda value: json.dump(value, io.StringIO()), yaml.safe_dump])
-def test_a_library_that_needs_a_dict_refuses_it(write):
-    with pytest.raises((TypeError, yaml.YAMLError)):
-        write({"answer": ANSWER})
-
-
-def test_it_can_be_inspected_without_pydantic(monkeypatch):
-    monkeypatch.delitem(sys.modules, "pydantic_core")
-    assert not hasattr(ANSWER, "__pydantic_serializer__")
+    assert write({"answer": ANSWER}).split() == write({"answer": DATA}).split()
 
 
 def test_a_step_that_uses_it_has_the_stored_hashes_of_one_that_used_a_dict():

@@ -17,7 +17,6 @@ from wsaios.engines.invoke.code.closures import closure_of
 from wsaios.engines.invoke.durable.replay.set_order import canonical_json, with_sorted_sets
 from wsaios.kernel.codec.library_values import is_pydantic_model, to_builtin
 from wsaios.kernel.codec.records import fields_of
-from wsaios.kernel.codec.rejection import Rejection
 
 _MAX_FIELDS: Final = 50
 
@@ -111,6 +110,6 @@ def _bound_to(function: object) -> list[object]:
 
 def _texts(value: object) -> list[object]:
     with suppress(Exception):  # the value's class is user code
-        fields = value if isinstance(value, dict | Rejection) else fields_of(value) or {}
+        fields = value if isinstance(value, dict) else fields_of(value) or {}
         return [field for field in islice(fields.values(), _MAX_FIELDS) if isinstance(field, str)]
     return []
