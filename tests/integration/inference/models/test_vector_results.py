@@ -233,10 +233,13 @@ def test_a_server_is_asked_for_base64_if_its_software_offers_that(service, monke
         ("https://shop.openai.azure.com/openai/v1", {}, "base64"),
         ("https://api.openai.com/v1", {"encoding_format": "float"}, "float"),
         ("https://openrouter.ai/api/v1", {}, None),
+        ("http://127.0.0.1:8000/v1", {}, "base64"),
+        ("http://127.0.0.1:8000/v1", {"embed_dtype": "float16"}, None),
+        ("http://127.0.0.1:8000/v1", {"endianness": "big"}, None),
         ("https://shop.services.ai.azure.com/models", {}, None),
     ],
 )
-async def test_a_providers_encoding_follows_from_its_address(base_url, params, sent):
-    server = SimpleNamespace(base_url=base_url, url=lambda path: base_url + path)
+async def test_the_encoding_follows_from_the_server_and_the_parameters(base_url, params, sent):
+    server = SimpleNamespace(base_url=base_url, model="embed", url=lambda path: base_url + path)
     chosen = await VectorEncodings().params_for(server, params, listing("vllm"))
     assert chosen.get("encoding_format") == sent

@@ -16,6 +16,8 @@ ENCODING: Final = "encoding_format"
 BASE64: Final = "base64"
 _OPENAI: Final = re.compile(r"https://([\w-]+\.)?(api\.openai\.com|openai\.azure\.(com|us|cn))/")
 _WITH_BASE64: Final = frozenset({Software.LLAMA_CPP, Software.VLLM})
+_OWN_ENCODING: Final = frozenset({ENCODING, "embed_dtype", "endianness"})
+"""With the last two, vLLM's base64 is not little-endian float32, and nothing in its answer says so."""
 
 
 class VectorEncodings:
@@ -26,7 +28,7 @@ class VectorEncodings:
 
     async def params_for(self, server: Server, params: Mapping[str, Any], list_models: ListModels) -> Mapping[str, Any]:
         """Return the parameters to send. An encoding that the user has chosen stays."""
-        if ENCODING in params or not await self._offers_base64(server, list_models):
+        if params.keys() & _OWN_ENCODING or not await self._offers_base64(server, list_models):
             return params
         return {**params, ENCODING: BASE64}
 
