@@ -1,5 +1,6 @@
 """Label texts with a sequence classification model, inside a worker process."""
 
+import math
 from typing import Any, NamedTuple
 
 import torch
@@ -9,7 +10,7 @@ from wsaios.inference.batching import padded_batches
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.huggingface.device import BATCH_TOKENS, Device
 from wsaios.inference.huggingface.loading import encode_within, load
-from wsaios.inference.huggingface.logprobs import Scored, entry_of, scored
+from wsaios.inference.huggingface.logprobs import NAN_SCORES, Scored, entry_of, scored
 from wsaios.inference.huggingface.padding import Padded, pad
 from wsaios.inference.huggingface.params import ClassificationParams, parse
 from wsaios.inference.huggingface.prompts import text_messages
@@ -86,7 +87,9 @@ class Classifier:
         logprobs = logits.float().log_softmax(-1).cpu()
         return scored(logprobs, logprobs.argmax(-1).tolist(), [row.top_logprobs or 0 for row in rows])
 
-    def _output(self, row: _Row, best: Scored) -> ModelOutput:
+    def _output(self, row: _Row, best: Scored) -> ModelOutput | FloatingPointError:
+        if math.isnan(best.logprob):
+            return FloatingPointError(NAN_SCORES)
         labels = self._model.config.id2label
         details = None
         if row.top_logprobs is not None:

@@ -10,7 +10,7 @@ from transformers import DynamicCache, EncoderDecoderCache, LogitsProcessorList,
 from wsaios.inference.huggingface.answer import Answer
 from wsaios.inference.huggingface.constraints import Constraint
 from wsaios.inference.huggingface.free_answer import FreeAnswer
-from wsaios.inference.huggingface.logprobs import scored
+from wsaios.inference.huggingface.logprobs import NAN_SCORES, scored
 from wsaios.inference.huggingface.padding import pad
 from wsaios.inference.huggingface.prefill import can_prefill, prefill
 from wsaios.inference.huggingface.sampler import Sampler, sample
@@ -97,7 +97,8 @@ class Decoder:
             if not kept or call.cancelled():
                 return
             rows = [rows[index] for index in kept]
-            inputs = self._next_inputs(inputs, output, torch.tensor(kept, device=self._model.device))
+            # Only indices on the CPU fit the tensors of a model that is spread over several GPUs.
+            inputs = self._next_inputs(inputs, output, torch.tensor(kept))
 
     def _first_inputs(self, prompts: list[list[int]]) -> dict[str, Any]:
         model = self._model
@@ -153,7 +154,7 @@ class _Steps:
                 row.sampler.penalize(scores[index], row.answer.tokens)
         sample(scores, {index: row.sampler for index, row in self._open.items()})
         if scores.amax(-1)[list(self._open)].isnan().any():
-            raise FloatingPointError("the model's scores are NaN; if it runs in float16, try the option dtype=float32")
+            raise FloatingPointError(NAN_SCORES)
         return scores
 
     def record(self, tokens: Any, _scores: Any, **_: Any) -> Any:

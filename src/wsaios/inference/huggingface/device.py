@@ -31,17 +31,28 @@ class Device:
 
     def __init__(self, wanted: str | None, pool_size: int, limit_mib: int | None) -> None:
         _set_up(pool_size)
-        self._choices = _available() if wanted is None else (_with_index(wanted),)
-        self.name = self._choices[0] if len(self._choices) == 1 else max(self._choices, key=_free_bytes)
-        self.is_cuda = self.name.startswith("cuda")
-        self._sharing = -(-pool_size // len(self._choices))
+        self._pool_size = pool_size
         self._limit_mib = limit_mib
+        self._choose(_available() if wanted is None else (_with_index(wanted),))
+        if wanted is None and not self.is_cuda and visible_gpus():
+            self._hardware = f"torch {torch.__version__} cannot use this machine's GPU"
+
+    def _choose(self, choices: tuple[str, ...]) -> None:
+        self._choices = choices
+        self.name = choices[0] if len(choices) == 1 else max(choices, key=_free_bytes)
+        self.is_cuda = self.name.startswith("cuda")
+        self._sharing = -(-self._pool_size // len(choices))
         self._hardware = ""
         if self.is_cuda:
             torch.cuda.set_device(self.name)
             self._hardware = torch.cuda.get_device_name()
-        elif wanted is None and visible_gpus():
-            self._hardware = f"torch {torch.__version__} cannot use this machine's GPU"
+
+    def follow(self, model: Any) -> None:
+        """Take the device of a model that the user's `device_map` has placed; of several, that of its inputs."""
+        choices = (str(model.device),)
+        # Weights that are offloaded to the disk are on no device.
+        if choices not in {self._choices, ("meta",)}:
+            self._choose(choices)
 
     @property
     def max_padding(self) -> int:
@@ -115,4 +126,6 @@ def _with_index(name: str) -> str:
 
 def _free_bytes(gpu: str) -> int:
     """Ask NVML. `mem_get_info` would start CUDA on each GPU, which takes memory there until the process ends."""
+    if torch.version.hip:  # AMD's counterpart of NVML is not installed with torch
+        return int(torch.cuda.mem_get_info(gpu)[0])
     return int(torch.cuda.get_device_properties(gpu).total_memory - torch.cuda.device_memory_used(gpu))

@@ -27,6 +27,8 @@ class Embedder:
         weights = {"dtype": loading.pop("dtype", None), **loading.pop("model_kwargs", {})}
         weights["dtype"] = self._device.choose_dtype(weights["dtype"])
         self._model = SentenceTransformer(source, device=self._device.name, model_kwargs=weights, **loading)
+        if "device_map" in weights:
+            self._device.follow(self._model)
         self._placement = self._device.encoder_placement(self._model)
         self._batch_tokens = batch_tokens or BATCH_TOKENS
         # A tokenizer keeps its settings for padding between calls, so two threads cannot share one.

@@ -29,6 +29,8 @@ def load(source: str, device: Device, options: dict[str, Any], class_for: Callab
     if report["missing_keys"] and type(model).__name__ not in (config.architectures or ()):
         name = next(iter(config.architectures or ()), f"{config.model_type} model")
         raise UnsupportedModel(f"it is a {name}, which lacks {min(report['missing_keys'])} of a {type(model).__name__}")
+    if "device_map" in options:
+        device.follow(model)
     return model, AutoTokenizer.from_pretrained(source, **shared)
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
+NAN_SCORES: Final = "the model's scores are NaN; if it runs in float16, try the option dtype=float32"
 _IMPOSSIBLE: Final = -9999.0
 """OpenAI's value for a very unlikely token. JSON has no infinity."""
 

@@ -146,10 +146,28 @@ def test_scores_that_are_not_numbers_give_no_answer(tmp_path):
         run(generator, [question("5 6", temperature=1)])
 
 
-def test_the_gpu_with_the_most_free_memory_is_chosen(monkeypatch):
-    import torch
+def test_scores_that_are_not_numbers_give_no_label(tmp_path):
+    import transformers
 
-    from wsaios.inference.huggingface.device import Device
+    from wsaios.inference.huggingface.classifier import Classifier
+
+    config = save_model(tmp_path, "llama").config
+    model = transformers.AutoModelForSequenceClassification.from_config(config)
+    model.get_input_embeddings().weight.data[7] = math.nan
+    model.save_pretrained(tmp_path)
+    classifier = Classifier(
+        source=str(tmp_path), options={}, batch_tokens=None, wanted="cpu", pool_size=1, limit_mib=None
+    )
+    good, bad = run(classifier, [question("5 6"), question("5 7")])
+    assert good.value in config.label2id
+    assert isinstance(bad, FloatingPointError)
+    assert "dtype=float32" in str(bad)
+
+
+@pytest.fixture
+def three_gpus(monkeypatch):
+    """Let torch describe three GPUs, of which the second has the most free memory. They cannot compute."""
+    import torch
 
     total_and_used = {"cuda:0": (80, 70), "cuda:1": (24, 4), "cuda:2": (12, 0)}
     answers = {
@@ -162,9 +180,50 @@ def test_the_gpu_with_the_most_free_memory_is_chosen(monkeypatch):
     }
     for name, answer in answers.items():
         monkeypatch.setattr(torch.cuda, name, answer)
+    return total_and_used
+
+
+def test_the_gpu_with_the_most_free_memory_is_chosen(three_gpus):
+    import torch
+
+    from wsaios.inference.huggingface.device import Device
+
     chosen, stated = (Device(wanted, 1, None).placement(torch.nn.Linear(1, 1)) for wanted in (None, "cuda"))
-    assert (chosen.description, chosen.choices) == ("cuda:1 (NVIDIA L4), float32", tuple(total_and_used))
+    assert (chosen.description, chosen.choices) == ("cuda:1 (NVIDIA L4), float32", tuple(three_gpus))
     assert (stated.device, stated.choices) == ("cuda:0", ("cuda:0",))
+
+
+def test_an_amd_gpu_is_chosen_without_amdsmi(three_gpus, monkeypatch):
+    import torch
+
+    from wsaios.inference.huggingface.device import Device
+
+    free_and_total = {gpu: (total - used, total) for gpu, (total, used) in three_gpus.items()}
+    monkeypatch.setattr(torch.version, "hip", "7.0")
+    monkeypatch.setattr(torch.cuda, "device_memory_used", torch.cuda._get_amdsmi_device_memory_used)
+    monkeypatch.setattr(torch.cuda, "mem_get_info", free_and_total.get)
+    assert Device(None, 1, None).name == "cuda:1"
+
+
+@pytest.mark.usefixtures("three_gpus")
+def test_a_model_runs_where_its_device_map_has_put_it(tmp_path):
+    save_model(tmp_path, "llama")
+    generator = load_generator(tmp_path, None, device_map="cpu", dtype="float32")
+    assert (generator.placement().description, generator.placement().choices) == ("cpu, float32", ("cpu",))
+    inputs = [question("5 6", max_tokens=3, temperature=1, seed=1)]
+    assert run(generator, inputs) == run(load_generator(tmp_path), inputs)
+
+
+@pytest.mark.usefixtures("three_gpus")
+def test_an_embedding_model_runs_where_its_device_map_has_put_it(tmp_path):
+    from wsaios.inference.huggingface.embedder import Embedder
+
+    save_model(tmp_path, "llama")
+    options = {"dtype": "float32", "model_kwargs": {"device_map": "cpu"}}
+    embedder = Embedder(
+        source=str(tmp_path), options=options, batch_tokens=None, wanted=None, pool_size=1, limit_mib=None
+    )
+    assert embedder.placement().description == "cpu, float32"
 
 
 def test_a_gpu_that_torch_cannot_use_is_mentioned(monkeypatch):
