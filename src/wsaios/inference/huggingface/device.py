@@ -68,7 +68,7 @@ class Device:
         if stated is not None:
             return stated
         if self.is_cuda:
-            torch.backends.cuda.matmul.fp32_precision = "tf32"
+            torch.set_float32_matmul_precision("high")
         return "float32" if self.name == "cpu" else "auto"
 
     def tokens_that_fit(self, probe: Callable[[], int]) -> int:
