@@ -195,6 +195,29 @@ def test_a_few_western_accents_are_never_read_as_another_script(word):
         assert names == {word}
 
 
+@pytest.mark.parametrize("repeats", [1, 100])
+@pytest.mark.parametrize(
+    "texts",
+    [
+        ["I don’t like it", "It doesn’t work", "Didn’t arrive on time"],
+        ["Non è male", "Il prodotto è ottimo"],
+        ["Livré à Paris", "Rien à dire", "Facile à utiliser"],
+    ],
+)
+def test_repeating_a_few_western_characters_is_no_evidence_of_another_encoding(texts, repeats):
+    data = "".join(f"{text}\n" for text in texts * repeats).encode("cp1252")
+    with pytest.raises(InputError) as refusal:
+        opened(data, "in.txt")
+    assert dict(refusal.value.readings)["cp1252"] in texts[0]
+
+
+def test_hebrew_from_windows_keeps_its_shekel_signs_and_quotes():
+    texts = ["מוצר מצוין", "המשלוח היה איטי מאוד", "תודה רבה על השירות", "המידה לא מתאימה לי"] * 2
+    texts += ["המחיר 50 ₪", "הוא אמר “תודה”"]
+    data = "id,text\n" + "".join(f"{number},{text}\n" for number, text in enumerate(texts))
+    assert [row["text"] for row in values(opened(data.encode("cp1255")))] == texts
+
+
 @pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("name", ["prompt", "内容"])
 def test_utf16_and_utf32_need_no_byte_order_mark(encoding, name):
