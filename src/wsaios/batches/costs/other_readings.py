@@ -59,7 +59,9 @@ def _by_readers(plan: BatchPlan, own: Mapping[str, Any], meta: Mapping[str, Any]
     """Return the `differences` from a batch that the same command can have."""
     request = plan.request
     names = {"attachments"} if request.attach_scans else set()
-    if _given_options(own) == _given_options(meta):
+    # The refusal of an ambiguous file asks for its encoding, so naming one doesn't ask to run functions again.
+    left_out = {"encoding"} if meta.get("encodings") and functions_of(meta) else set()
+    if _given_options(own, left_out) == _given_options(meta, left_out):
         names.add("reading")
     if "input_rules" not in meta:
         # Its rules are unknown, so any file may have given something else.
@@ -73,8 +75,9 @@ def _by_readers(plan: BatchPlan, own: Mapping[str, Any], meta: Mapping[str, Any]
     return names
 
 
-def _given_options(meta: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in (meta.get("reading") or {}).items() if name != "adjusted"}
+def _given_options(meta: Mapping[str, Any], left_out: set[str]) -> dict[str, Any]:
+    reading = meta.get("reading") or {}
+    return {name: value for name, value in reading.items() if name != "adjusted" and name not in left_out}
 
 
 async def unfinished_work(plan: BatchPlan, batch: BatchView, ask: Ask) -> BatchView | None:

@@ -167,6 +167,18 @@ def test_naming_another_encoding_corrects_the_batch(command, provider):
     assert provider.prompts == ["Bern", "Genève", "Zürich"]
 
 
+def test_naming_another_encoding_runs_no_function_again_unasked():
+    options = {"handler": logged, "quiet": True}
+    with guessing("cp1251"):
+        wsaios.map("in.csv", **options)
+    with pytest.raises(InvalidInput, match="runs functions again"):
+        wsaios.map("in.csv", encoding="cp1252", **options)
+    assert calls().count("Bern") == 1
+    for reread in (True, False):
+        wsaios.map("in.csv", encoding="cp1252", reread=reread, **options)
+    assert (calls().count("Bern"), calls().count("Zürich")) == (2, 1)
+
+
 def test_a_batch_that_has_not_recorded_its_encoding_is_found_although_one_is_now_named(command, provider):
     with keeping_headers() as patch:
         leave_out_of_meta(patch, "encodings")
