@@ -1,7 +1,11 @@
 """A task that fails with open undos is kept and listed, until it is replayed, cancelled or erased."""
 
+import asyncio
+import sys
+
 import pytest
 
+from tests.forking import forked
 from tests.integration.engines.durable.conftest import LIMIT_S, in_state
 from tests.integration.engines.durable.helpers import has_step, run
 from tests.polling import eventually
@@ -125,3 +129,12 @@ async def test_the_next_scheduler_runs_the_undos_that_a_client_has_asked_for(url
         assert await client.cancel(task_id) == "failed"
     async with airline.scheduler:
         await eventually(lambda: airline.effects == ["hold", "free meal", "free seat"])
+
+
+async def test_the_command_says_that_cancelling_a_failed_task_runs_its_undos(airline, url):
+    await airline.scheduler.submit("book")
+    [task_id] = await eventually(airline.listed)
+    command = [sys.executable, "-m", "wsaios", "task", "cancel", task_id, "--ledger", url]
+    done = await asyncio.to_thread(forked.run, command, capture_output=True, text=True, check=True)
+    assert done.stdout == f"{task_id} stays failed, and its undos will run\n"
+    await eventually(lambda: airline.effects == ["hold", "free meal", "free seat"])
