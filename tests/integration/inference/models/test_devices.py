@@ -202,3 +202,15 @@ async def test_only_instances_that_choose_among_gpus_load_in_turn(scheduler, mon
         scheduler.add_model(name, "transformers", **settings)
     await asyncio.gather(*(answers(scheduler, "load", model=name) for name in "ab"))
     assert events[:2] == ["begun", second]
+
+
+async def test_a_reserved_call_keeps_an_instance_free_although_the_device_would_take_two_calls(scheduler):
+    scheduler.add_model("m", "transformers", options={"calls": 2}, pool_size=2, online_reserved=1, batch_size=1)
+    scheduler._registry.reserve_for_online_calls()  # noqa: SLF001
+    await answers(scheduler, "load")
+    slow = await submit(scheduler, "wait 1", "wait 2")
+    await eventually(lambda: ["wait 1"] in calls())
+    urgent = await submit(scheduler, "urgent", priority=90)
+    await eventually(lambda: ["urgent"] in calls())
+    Path("go").touch()
+    assert await results(urgent + slow) == ["urgent", "wait 1", "wait 2"]
