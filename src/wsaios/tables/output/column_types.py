@@ -44,7 +44,7 @@ def converted(values: Sequence[Any], kind: ValueType, left_out: set[str]) -> lis
     """Return JSON values as those of a type from `declared_types`. Keys that it does not name are added to `left_out`.
 
     Raises:
-        Misfit: a value cannot be converted without changing it. Only the numbers of a vector are rounded, to float32.
+        Misfit: a value cannot be converted without changing it. Only the floats of a vector are rounded, to float32.
     """
     if kind.kind == "object" and any(map(is_message, values)):
         raise Misfit
@@ -77,9 +77,13 @@ def _converted(value: Any, kind: ValueType, left_out: set[str]) -> Any:  # noqa:
 
 def _vector(numbers: Sequence[float]) -> Vector:
     try:
-        return Vector(struct.pack(f"<{len(numbers)}f", *numbers), Digits.ALL)
+        vector = Vector(struct.pack(f"<{len(numbers)}f", *numbers), Digits.ALL)
     except OverflowError, struct.error:
         raise Misfit from None
+    # Integers may be hashes or packed bits, which rounding would destroy.
+    if any(type(number) is int and number != kept for number, kept in zip(numbers, vector.tolist(), strict=True)):
+        raise Misfit
+    return vector
 
 
 def _date(text: str) -> date:

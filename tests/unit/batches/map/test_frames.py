@@ -282,3 +282,15 @@ def test_vectors_are_not_all_held_as_python_floats():
 
     # A Python float in a list takes 32 bytes, an array 8, and its JSON text about 6.
     assert peak_bytes(300) / 300 < 1000 * 32
+
+
+class Hashes:
+    def embed(self, inputs):
+        return [[int(given.text), 1] for given in inputs]
+
+
+@pytest.mark.parametrize("number, kind", [(-128, pl.Array(pl.Float32, 2)), (2**24 + 1, pl.List(pl.Int64))])
+def test_the_integers_of_an_embedding_model_are_never_rounded(tmp_path, number, kind):
+    (tmp_path / "wsaios.toml").write_text(f'[models.m]\nbackend = "{__name__}:Hashes"\napi = "embeddings"\n')
+    result = wsaios.map(pl.DataFrame({"n": [number]}), model="m", prompt="{n}", quiet=True)["result"]
+    assert (result.to_list(), result.dtype) == ([[number, 1]], kind)
