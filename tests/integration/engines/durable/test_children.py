@@ -352,3 +352,13 @@ async def test_a_child_cannot_have_the_concurrency_key_that_an_at_most_once_pare
     with pytest.raises(errors.TaskFailed, match="its child needs another key"):
         await task.result(LIMIT_S)
     assert [step.name for step in await task.steps()] == ["other"]
+
+
+async def test_a_call_that_lacks_its_step_name_is_told_that_the_handler_is_no_name(scheduler):
+    @scheduler.handler(max_attempts=1)
+    async def parent(context: Context):
+        await context.call("child", {"number": 1})
+
+    task = await scheduler.submit("parent")
+    with pytest.raises(errors.TaskFailed, match="InvalidInput: handler: must be"):
+        await task.result(LIMIT_S)
