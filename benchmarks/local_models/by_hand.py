@@ -42,7 +42,7 @@ def generator(source: str) -> Callable[[Sequence[Prompt]], int]:
 
 
 def without_cudnn(generate: Callable[[Sequence[Prompt]], int], prompts: Sequence[Prompt]) -> int:
-    """Generate without cuDNN's attention, as WSAIOS does."""
+    """Generate without cuDNN's attention, which builds a plan for each new shape."""
     torch.backends.cuda.enable_cudnn_sdp(enabled=False)
     try:
         return generate(prompts)

@@ -110,8 +110,6 @@ def _set_up(pool_size: int) -> None:
         torch.set_num_threads(max(1, torch.get_num_threads() // pool_size))
     # Rows without a seed draw from the global generator, whose default seed may be the same in every process.
     torch.seed()
-    # cuDNN's attention builds a plan for each new shape, and every batch and every generated token is a new shape.
-    torch.backends.cuda.enable_cudnn_sdp(enabled=False)
 
 
 def _available() -> tuple[str, ...]:
