@@ -72,7 +72,10 @@ class Device:
         return "float32" if self.name == "cpu" else "auto"
 
     def tokens_that_fit(self, probe: Callable[[], int]) -> int:
-        """Return how many tokens a batch may have on a GPU. `probe` runs a small batch, and returns its tokens."""
+        """Return how many tokens a batch may have on a GPU, which is never fewer than on a CPU.
+
+        `probe` runs a small batch, and returns its tokens.
+        """
         # The first run also allocates the workspaces of libraries.
         probe()
         torch.cuda.reset_peak_memory_stats()
@@ -82,7 +85,7 @@ class Device:
         free_bytes = torch.cuda.mem_get_info()[0]
         if self._limit_mib is not None:
             free_bytes = min(free_bytes, self._limit_mib * _MIB - weights_bytes)
-        return max(1, int(free_bytes * _SHARE_FOR_BATCHES / self._sharing / token_bytes))
+        return max(BATCH_TOKENS, int(free_bytes * _SHARE_FOR_BATCHES / self._sharing / token_bytes))
 
     def placement(self, model: Any, batch_size: int | None = None, calls: int = 1) -> Placement:
         """Describe a model on this device."""

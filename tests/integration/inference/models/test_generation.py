@@ -236,3 +236,26 @@ def test_a_gpu_that_torch_cannot_use_is_mentioned(monkeypatch):
     fallen_back, stated = (device.Device(wanted, 1, None).placement(torch.nn.Linear(1, 1)) for wanted in (None, "cpu"))
     assert "cannot use this machine's GPU" in fallen_back.description
     assert stated.description == "cpu, float32"
+
+
+@pytest.mark.parametrize(
+    "pool_size, limit_mib, tokens",
+    [(1, None, 300 << 10), (2, None, 150 << 10), (1, 4000, 100 << 10), (1, 1001, 32_768)],
+)
+def test_a_batch_on_a_gpu_takes_a_third_of_the_memory_that_is_left(monkeypatch, pool_size, limit_mib, tokens):
+    import torch
+
+    from wsaios.inference.huggingface.device import Device
+
+    # The weights take 1,000 MiB, 9,000 MiB are free, and a token takes 10 KiB.
+    answers = {
+        "set_device": lambda _: None,
+        "get_device_name": lambda: "NVIDIA L4",
+        "reset_peak_memory_stats": lambda: None,
+        "memory_allocated": lambda: 1000 << 20,
+        "max_memory_allocated": lambda: 1010 << 20,
+        "mem_get_info": lambda: (9000 << 20, 24_000 << 20),
+    }
+    for name, answer in answers.items():
+        monkeypatch.setattr(torch.cuda, name, answer)
+    assert Device("cuda", pool_size, limit_mib).tokens_that_fit(lambda: 1024) == pytest.approx(tokens, abs=1)

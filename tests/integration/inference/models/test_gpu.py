@@ -81,14 +81,15 @@ async def test_a_call_that_runs_out_of_memory_is_split_without_a_new_instance(tm
     assert capsys.readouterr().err.count("a model is loaded") == 1
 
 
-async def test_an_instance_sizes_its_batches_to_its_memory_and_counts_its_peak(tmp_path):
-    save_model(tmp_path / "m", "llama", WIDE)
+async def test_an_instance_enlarges_its_batches_and_counts_its_peak(tmp_path):
+    save_model(tmp_path / "m", "llama")
     async with Scheduler(f"sqlite:///{tmp_path}/work.db") as scheduler:
-        scheduler.add_model("m", "transformers", model=str(tmp_path / "m"), memory_mib=6000)
+        scheduler.add_model("m", "transformers", model=str(tmp_path / "m"))
         await answers(scheduler, ["5 6"])
         loaded = placement_in(scheduler)
-        results = await answers(scheduler, map(text_of, prompts_of(0, [500] * 32)))
-        assert loaded.memory_mib < placement_in(scheduler).memory_mib <= 6000
+        results = await answers(scheduler, map(text_of, prompts_of(0, [500] * 200)))
+        assert placement_in(scheduler).memory_mib > loaded.memory_mib
     assert (loaded.device[:5], loaded.dtype) == ("cuda:", "float32")
     assert loaded.hardware
-    assert [len(result.split()) for result in results] == [3] * 32
+    assert loaded.batch_size > 32
+    assert [len(result.split()) for result in results] == [3] * 200
