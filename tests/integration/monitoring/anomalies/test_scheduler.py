@@ -110,14 +110,15 @@ async def test_the_memory_of_the_scheduler_and_the_cpu_of_a_worker_are_watched(s
     monkeypatch.setattr(resident, lambda: 100 << 20)
     scheduler = await site.open(ALERTS + "resources = { warm_up = 3, samples = 2 }")
     idle = WorkerView("w1", "far", "active", 1, 0, 1, [], [], {}, {}, 0.1, 0.5, None, 0, datetime.now(UTC))
-    seen, busy = [], asyncio.Event()
+    busy = asyncio.Event()
 
     def workers():
-        seen.append(1)
         return WorkerList([msgspec.structs.replace(idle, cpu=0.95) if busy.is_set() else idle])
 
     scheduler._wiring.service.workers.source = SimpleNamespace(workers=workers)
-    await eventually(lambda: len(seen) > 3)
+    # The alerts read the workers too, so the number of readings doesn't say that the baseline has warmed up.
+    baseline, _ = scheduler._monitor.anomalies._detectors._resources._series.use("cpu worker:w1")
+    await eventually(lambda: baseline.count >= 3)
     busy.set()
     assert (await alert(scheduler, "cpu", "worker:w1")).value == 0.95
     monkeypatch.setattr(resident, lambda: 900 << 20)
