@@ -9,6 +9,7 @@ import msgspec
 
 from wsaios.definitions.labels import check_labels
 from wsaios.kernel.batches.batch_definition import EXAMPLES
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.codec.text import listed, storable
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
@@ -123,8 +124,7 @@ def examples_instruction(encoded: str) -> str:
     """Return the text that shows the examples to a language model. As JSON, no prompt can pass for another example."""
     parts = ["Here are examples of messages, each with the right reply."]
     for prompt, label in decode_examples(encoded):
-        reply = label if isinstance(label, str) else msgspec.json.encode(label).decode()
-        parts.append(f"Message: {msgspec.json.encode(prompt).decode()}\nReply: {reply}")
+        parts.append(f"Message: {msgspec.json.encode(prompt).decode()}\nReply: {as_text(label)}")
     return "\n\n".join(parts)
 
 

@@ -16,6 +16,7 @@ from wsaios.definitions.model_inputs import GENERATION_ARGUMENTS, check_params, 
 from wsaios.definitions.template import Template, path_from, template_of, value_of
 from wsaios.kernel.batches.batch_definition import RESULT_SEPARATOR, BatchDefinition, apply_options
 from wsaios.kernel.batches.classifier import EARLIER_LAYERS
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.models.model_kinds import EMBEDDING_MODEL, LANGUAGE_MODEL, ModelKind
 from wsaios.kernel.reports.views import PARTIAL_TEXT, with_ocr_warning
@@ -243,11 +244,7 @@ def _own_text(definition: BatchDefinition, row: Mapping[str, Any], expensive: Ha
     """Return the text of a row without the instructions that all rows share, as far as those are known."""
     if definition.prompt is not None and ARGUMENTS not in row:
         values = [value_of(column, row) for column in dict.fromkeys(template_of(definition.prompt).columns)]
-        return "\n".join(
-            value if isinstance(value, str) else msgspec.json.encode(value).decode()
-            for value in values
-            if value is not None
-        )
+        return "\n".join(as_text(value) for value in values if value is not None)
     arguments = render_row(definition, row, definition.expensive_handler, expensive)
     return model_input(arguments, LANGUAGE_MODEL, system=None, params={}).text
 

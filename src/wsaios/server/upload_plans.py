@@ -24,6 +24,7 @@ from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.batch_options import OPTIONS, check_options
 from wsaios.definitions.template import Template
 from wsaios.kernel.batches.stored_text import StoredText
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option, spell
 from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
@@ -158,7 +159,7 @@ def _file(form: UploadForm) -> UploadedFile:
 
 def _preview(table: InputTable, count: int) -> FilePreview:
     def text(value: object) -> str:
-        return (value if isinstance(value, str) else msgspec.json.encode(value).decode())[:_SHOWN_CHARS]
+        return as_text(value)[:_SHOWN_CHARS]
 
     rows = [row.as_shown().values for row in islice(table.rows(), min(count, _SEARCHED_ROWS))]
     columns = list(dict.fromkeys(name for row in rows for name in row))

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from wsaios.cli.common.transcript import Line, labelled_lines
 from wsaios.cli.terminal.output import printable
-from wsaios.kernel.chats.history import as_text
 from wsaios.kernel.chats.turns import OPEN, ChatTurn, ToolCall
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.costs.usage import format_usage
 from wsaios.kernel.reports.views import amount
 

@@ -4,9 +4,8 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-import msgspec
-
 from wsaios.cli.terminal.output import printable
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.costs.usage import marked_cost
 from wsaios.kernel.functions.transcript import Part, TranscriptStep
 from wsaios.kernel.reports.views import about, amount
@@ -39,22 +38,22 @@ def part_text(part: Part) -> str:  # noqa: PLR0911  # one for each type
     """Return the words of a part of a message, such as ``refund({"amount":42})`` for the call of a tool."""
     match part:
         case {"type": "text" | "reasoning", "content": content}:
-            return _text(content)
+            return as_text(content)
         case {"type": "tool_call", "name": name, "arguments": arguments}:
-            return f"{name}({_text(arguments)})"
+            return f"{name}({as_text(arguments)})"
         case {"type": "tool_call_response", "response": response}:
             return response if isinstance(response, str) else "\n".join(map(part_text, response))
         case {"type": "server_tool_call", "name": name, "server_tool_call": call}:
-            return f"{name}({_text(call)})"
+            return f"{name}({as_text(call)})"
         case {"type": "server_tool_call_response", "server_tool_call_response": response}:
-            return _text(response)
+            return as_text(response)
         case {"type": "blob", "mime_type": media_type, "bytes": size_bytes}:
             return f"[{media_type}, {amount(size_bytes, 'byte')}]"
         case {"type": "uri", "uri": uri}:
             return f"[{uri}]"
         case {"type": "embeddings", "count": count}:
             return f"[{amount(count, 'embedding')}]"
-    return _text(part)
+    return as_text(part)
 
 
 def _conversation_of(entry: TranscriptStep) -> str:
@@ -85,7 +84,7 @@ def _message_lines(entry: TranscriptStep) -> Iterator[Line]:
         for part in message["parts"]:
             yield "reasoning" if part["type"] == "reasoning" else message["role"], part_text(part)
         if message.get("finish_reason") not in _USUAL_ENDINGS:
-            yield "ended by", _text(message["finish_reason"])
+            yield "ended by", as_text(message["finish_reason"])
 
 
 def _setting_lines(settings: dict[str, Any]) -> Iterator[Line]:
@@ -93,7 +92,7 @@ def _setting_lines(settings: dict[str, Any]) -> Iterator[Line]:
     others = dict(settings)
     tools = others.pop("tools") if others.get("tools") else ()
     if others:
-        yield "settings", ", ".join(f"{name}={_text(value)}" for name, value in others.items())
+        yield "settings", ", ".join(f"{name}={as_text(value)}" for name, value in others.items())
     for tool in tools:
         yield "offers", _tool_text(tool)
 
@@ -107,8 +106,8 @@ def _tool_text(tool: Any) -> str:
             lines += [_described(f"  {name}", schema) for name, schema in parameters.items() if _description(schema)]
             return "\n".join(lines)
         case {"name": name} | {"type": name}:
-            return _described(_text(name), tool)
-    return _text(tool)
+            return _described(as_text(name), tool)
+    return as_text(tool)
 
 
 def _description(schema: object) -> object:
@@ -126,20 +125,16 @@ def _outcome_lines(task_id: str, entry: TranscriptStep) -> Iterator[Line]:
         "sent by": entry.sent_by,
         "error": entry.error,
     }
-    yield from ((label, _text(value)) for label, value in values.items() if value is not None)
+    yield from ((label, as_text(value)) for label, value in values.items() if value is not None)
     if entry.event and entry.kind == "wait_for":
         yield "event", entry.event
     elif entry.event:
         yield "to answer", shlex.join(["wsaios", "task", "signal", task_id, entry.name, "--data", "true"])
         if editable := entry.tool and entry.show.get("editable"):
-            edited = _text({"approved": True, "arguments": editable})
+            edited = as_text({"approved": True, "arguments": editable})
             yield "to edit", shlex.join(["wsaios", "task", "signal", task_id, entry.name, "--data", edited])
     if entry.child and (entry.kind != "model" or entry.error):
         yield "child", f"{entry.child} ({entry.handler})"
     if entry.rows:
         more = entry.rows - len(entry.row_tasks)
         yield "rows", " ".join(entry.row_tasks) + (f" and {more:,} more" if more else "")
-
-
-def _text(value: Any) -> str:
-    return value if isinstance(value, str) else msgspec.json.encode(value).decode()

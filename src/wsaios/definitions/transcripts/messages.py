@@ -11,6 +11,7 @@ import msgspec
 from wsaios.definitions.credentials import CONNECTION_ADVICE, HIDDEN, without_credentials
 from wsaios.definitions.transcripts.attachments import attachment_in, without_attachments
 from wsaios.kernel.codec.foreign_json import decode_foreign
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.functions.transcript import Message, Part
 from wsaios.kernel.models.answer_text import is_response
 
@@ -65,7 +66,7 @@ def messages_of(item: Any) -> list[Message]:  # noqa: PLR0911  # one for each fo
             return [_message("assistant", _parts(item.get("summary") or item.get("content"), "reasoning"))]
         case {"type": str(kind)}:
             return [_message("tool" if kind.endswith(("_output", "_response")) else "assistant", _parts([item]))]
-    return [_message("user", _parts(_text(item)))]
+    return [_message("user", _parts(as_text(item)))]
 
 
 def response_messages(result: Any) -> list[Message] | None:
@@ -89,7 +90,7 @@ def answer_messages(result: Any, finish_reason: str | None) -> list[Message]:
     match result:
         case {"role": "assistant", "tool_calls": _} | {"role": "assistant", "logprobs": _}:
             return [_answer(_parts_of_message(result), finish_reason)]
-    return response_messages(result) or [_answer(_parts(_text(result)), finish_reason)]
+    return response_messages(result) or [_answer(_parts(as_text(result)), finish_reason)]
 
 
 def without_secrets(fields: dict[str, Any]) -> dict[str, Any]:
@@ -194,7 +195,7 @@ def _parts(content: Any, text_type: str = "text") -> list[Part]:
 def _part(part: Any, text_type: str) -> Part:  # noqa: PLR0911  # one for each form
     match part:
         case {"type": "thinking", "thinking": text} | {"part_kind": "thinking", "content": text}:
-            return {"type": "reasoning", "content": _text(text)}
+            return {"type": "reasoning", "content": as_text(text)}
         case str(text) | {"text": str(text)} | {"refusal": str(text)} | {"part_kind": "text", "content": str(text)}:
             return {"type": text_type, "content": text}
         case {"function": dict(call)} | {"custom": dict(call)} | ({"type": "tool_use"} as call):
@@ -205,7 +206,7 @@ def _part(part: Any, text_type: str) -> Part:  # noqa: PLR0911  # one for each f
             return _response(part.get("tool_use_id"), part.get("content"))
         case {"type": str(kind)}:
             return _other_part(kind, part)
-    return {"type": text_type, "content": _text(part)}
+    return {"type": text_type, "content": as_text(part)}
 
 
 def _other_part(kind: str, part: dict[str, Any]) -> Part:
@@ -219,7 +220,7 @@ def _other_part(kind: str, part: dict[str, Any]) -> Part:
     if kind.endswith("_tool_result"):
         call_id = shown.pop("tool_use_id", None)
         return {"type": "server_tool_call_response", "id": call_id, "server_tool_call_response": shown}
-    return {"type": "text", "content": _text(shown)} if kind in _OWN_PART_TYPES else shown
+    return {"type": "text", "content": as_text(shown)} if kind in _OWN_PART_TYPES else shown
 
 
 def _readable(part: Any) -> Any:
@@ -238,7 +239,7 @@ def _call(call_id: object, call: dict[str, Any]) -> Part:
         with suppress(msgspec.MsgspecError, RecursionError):
             arguments = decode_foreign(arguments)
     if _is_deeper(arguments, _MAX_ARGUMENT_DEPTH):
-        arguments = _text(given)
+        arguments = as_text(given)
     return {"type": "tool_call", "id": call_id, "name": call.get("name"), "arguments": arguments}
 
 
@@ -254,7 +255,3 @@ def _response(call_id: object, content: Any) -> Part:
     is_text = all(part["type"] == "text" for part in parts)
     response = "".join(part["content"] for part in parts) if is_text else parts
     return {"type": "tool_call_response", "id": call_id, "response": response}
-
-
-def _text(value: Any) -> str:
-    return value if isinstance(value, str) else msgspec.json.encode(value).decode()

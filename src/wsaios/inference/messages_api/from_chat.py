@@ -12,6 +12,7 @@ from wsaios.inference.messages_api.events import Event, block_events, ending_eve
 from wsaios.inference.messages_api.turns import UNSIGNED, Block
 from wsaios.inference.openai.token_counts import counted
 from wsaios.kernel.codec.foreign_json import decode_foreign
+from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.models.thinking import ThinkingSplitter
 from wsaios.kernel.ports.model import UnusableAnswer
 
@@ -172,7 +173,7 @@ class TranslatedAnswer:
         function = piece.get("function") or {}
         call.name = call.name or str(function.get("name") or "")
         if arguments := function.get("arguments"):
-            call.arguments.append(arguments if isinstance(arguments, str) else msgspec.json.encode(arguments).decode())
+            call.arguments.append(as_text(arguments))
 
     def _add_tool_use(self, call: _ToolCall, *, is_whole: bool) -> None:
         """Add the block for a call. A call that was cut off gets none, so that no client runs it."""

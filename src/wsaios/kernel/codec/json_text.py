@@ -76,6 +76,11 @@ class JsonWriter:
         return Failure("ResultTooLarge", f"{what} has {sizes}; {self._remedy}")
 
 
+def as_text(value: object) -> str:
+    """Return a string as it is, and anything else as JSON."""
+    return value if isinstance(value, str) else msgspec.json.encode(value).decode()
+
+
 def without_sets(value: Any) -> Any:
     """Return an encodable value with its sets replaced by lists, sorted the same way in every process."""
     if isinstance(value, set | frozenset):
