@@ -84,7 +84,7 @@ class RowSelection(msgspec.Struct, frozen=True):
 
 
 class InputEntry(msgspec.Struct, frozen=True, gc=False):
-    """A row ready to become a task: its number, its line, its id in the results, its arguments and its columns.
+    """A row ready to become a task: its number, its id in the results, its arguments and its columns.
 
     A row with a `failure` has no arguments, and fails for that reason without a call. `own` has the arguments before
     the batch's options apply, which is how the row is stored. `marks` are its reserved columns.
@@ -92,7 +92,6 @@ class InputEntry(msgspec.Struct, frozen=True, gc=False):
     """
 
     number: int
-    line: int
     id: str | int
     arguments: dict[str, Any]
     columns: dict[str, Any] = {}
@@ -180,11 +179,11 @@ def entries(
                 if findings is not None:
                     _note_warning(row, arguments, selection, findings)
                 marks = _marks(row, selection)
-                yield InputEntry(row.number, row.line, identity, arguments, columns, "", marks, own, bool(row.shown))
+                yield InputEntry(row.number, identity, arguments, columns, "", marks, own, bool(row.shown))
                 continue
         if findings is not None:
             findings.failed_rows.add(row.number)
-        yield InputEntry(row.number, row.line, identity, {}, columns, failure)
+        yield InputEntry(row.number, identity, {}, columns, failure)
 
 
 def _own_arguments(

@@ -384,12 +384,6 @@ class Body(msgspec.Struct, array_like=True, gc=False):
         """Whether it is a step of a workflow run or of a durable function. The index `outcome_step` repeats this."""
         return self.step is not None or (self.durable is not None and self.durable.parent != 0)
 
-    @property
-    def previous_state(self) -> int:
-        """The state that the task had before its current one."""
-        state, _, _, _ = self.history[-2]
-        return state
-
     def reported_spend(self) -> Spend | None:
         """Return `spend`, or None if it is there only to hold a label's margin or warning."""
         spend = self.spend

@@ -122,10 +122,8 @@ class Loop:
         self._failed = asyncio.Event()
         self._loaded = asyncio.Event()
 
-    async def start(self, who: str, *, first: Sequence[Event] = ()) -> RecoveryState:
+    async def start(self, who: str) -> RecoveryState:
         """Take leadership of the ledger, recover, and start the loop. A stopped loop can be started again.
-
-        The events in `first` are passed to the first step.
 
         Raises:
             LedgerOwned, LedgerTooNew, LedgerBroken, LedgerUnavailable: nothing was started.
@@ -151,7 +149,7 @@ class Loop:
         self._failed = asyncio.Event()
         self._loaded = asyncio.Event()
         self.core = self._build(opening, died=True)
-        self._inbox.put_first([*first, *self._recovery.settings()])
+        self._inbox.put_first(self._recovery.settings())
         if self._ledger.lease_s:
             self._lease = Lease(self._ledger, self._recall_if_lease_uncertain, self._lease_lost, self._log.warning)
             self._lease.start()

@@ -43,9 +43,9 @@ def test_a_limit_reads_the_first_rows_and_leaves_the_rest_alone() -> None:
 def test_without_an_id_column_the_row_number_is_the_id() -> None:
     found = list(entries(opened(b"text\n\na\nb\n")(), RowSelection("f", "csv")))
 
-    assert [(entry.id, entry.number, entry.line, entry.arguments) for entry in found] == [
-        (1, 1, 3, {"text": "a"}),
-        (2, 2, 4, {"text": "b"}),
+    assert [(entry.id, entry.number, entry.arguments) for entry in found] == [
+        (1, 1, {"text": "a"}),
+        (2, 2, {"text": "b"}),
     ]
 
 

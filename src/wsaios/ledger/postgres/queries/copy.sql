@@ -9,11 +9,6 @@ SELECT session, epoch, id_high, clock_us, clean, (SELECT count(*) FROM intake WH
 -- Select the number of leaders so far. 0 means that the ledger was never used, and its schema may be incomplete.
 SELECT epoch FROM owner;
 
--- name: copy_owner_raise
--- Raise the high-water marks. Changes no row if the epoch is stale.
--- Parameters: epoch, id_high, clock_us
-UPDATE owner SET id_high = greatest(id_high, :id_high::bigint), clock_us = greatest(clock_us, :clock_us::bigint) WHERE epoch = :epoch::bigint;
-
 -- name: copy_ids_raise
 -- Advance the intake's id sequence past the highest id issued so far.
 -- Parameters: id_high

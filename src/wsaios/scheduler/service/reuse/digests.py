@@ -96,7 +96,7 @@ class ModelScope:
 
     def __init__(self, tenant: str, fingerprints: Sequence[str]) -> None:
         self.tenant = tenant
-        self.fingerprints, self.serving = split_serving(fingerprints)
+        _, self.serving = split_serving(fingerprints)
         self.model, defaults = model_in(fingerprints)
         self._defaults = msgspec.json.decode(defaults, type=Request) if defaults else None
 

@@ -1,7 +1,6 @@
 """Render errors as the OpenAI API's error objects."""
 
 import re
-from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Final
 
@@ -39,16 +38,8 @@ class ErrorObject(msgspec.Struct):
 class Refusal(HTTPException):
     """An error with the status, `param` and `code` that the OpenAI API gives it."""
 
-    def __init__(
-        self,
-        status: int,
-        message: str,
-        *,
-        param: str | None = None,
-        code: str | None = None,
-        headers: Mapping[str, str] | None = None,
-    ) -> None:
-        super().__init__(status, message, headers)
+    def __init__(self, status: int, message: str, *, param: str | None = None, code: str | None = None) -> None:
+        super().__init__(status, message)
         self.param = param
         self.code = code
 
