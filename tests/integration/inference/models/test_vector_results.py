@@ -140,12 +140,13 @@ def test_passages_have_their_numbers_and_each_vector_once(no_text):
     assert table["item.vector"].type == FIXED
     assert table["item.vector"].to_pylist() == lists_of(*table["item.text"].to_pylist())
     command("batch", "export", last_batch(), "--out", "export.parquet", "--explode", "result")
-    assert pq.read_table("export.parquet")["item.vector"] == table["item.vector"]
+    for column in ("item.number", "item.vector"):
+        assert pq.read_table("export.parquet")[column] == table[column]
     command("batch", "export", last_batch(), "--out", "parts.parquet", "--parts")
     assert pq.read_table("parts.parquet")["result"] == table["item.vector"]
 
     nested = run([long_text, "bad", "a"], *options, "--keep-failed", out="nested.parquet", status=1)["result"]
-    items = table.rename_columns(["id", "number", "text", "vector"]).drop_columns("id").to_pylist()
+    items = table.rename_columns(["id", "number", "text", "vector"]).drop_columns(["id", "number"]).to_pylist()
     assert nested.to_pylist() == [items[:2], None, items[2:]]
     assert nested.type.value_type["vector"].type == FIXED
 
@@ -161,7 +162,7 @@ def test_map_gives_an_arrow_frame_vectors_of_several_lengths_and_passages(make):
     column = pl.Series(embed(make({"text": ["a", "short"]})))
     assert (column.dtype, column.to_list()) == (pl.List(pl.Float32), [*lists_of("a"), [1, 2.5]])
     column = pl.Series(embed(make({"text": ["a"]}), prompt="{text}", split=100))
-    assert column.to_list() == [[{"number": 1, "text": "a", "vector": vector_of("a").tolist()}]]
+    assert column.to_list() == [[{"text": "a", "vector": vector_of("a").tolist()}]]
     assert column.dtype.inner.to_schema()["vector"] == pl.Array(pl.Float32, LENGTH)
 
 
