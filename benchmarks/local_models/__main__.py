@@ -8,6 +8,7 @@ import argparse
 import asyncio
 import inspect
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -95,6 +96,7 @@ async def hold(title: str, contest: Contest, rounds: int) -> None:
             produced = contender(seed)
             count = await produced if inspect.isawaitable(produced) else produced
             rates[name].append(count / (time.perf_counter() - begun_s))
+            print(f"round {seed + 1}, {name}: {rates[name][-1]:,.2f}", file=sys.stderr)
     first, *others = contest
     print(f"{title}\n  {first}: {_summary(rates[first])}", flush=True)
     for name in others:

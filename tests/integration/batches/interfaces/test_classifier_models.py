@@ -118,7 +118,7 @@ def test_the_model_of_a_service_adds_earlier_layers_only_on_request():
     plain, longer = MiniLmModel(CLASSIFIER).embed(
         [ModelInput(messages, {}), ModelInput(messages, {EARLIER_LAYERS: True})]
     )
-    assert (len(longer.value), longer.value[:384]) == (3 * 384, plain.value)
+    assert (len(longer.value), longer.value[:384]) == (3 * 384, plain.value.tolist())
 
 
 def test_a_declared_model_of_that_name_is_asked_for_plain_vectors(provider, tmp_path, fitted_lengths):
