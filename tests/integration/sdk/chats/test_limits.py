@@ -153,19 +153,16 @@ async def test_an_invalid_chat_is_refused(scheduler, handler, name, options, err
         scheduler.chat(handler, name, **options)
 
 
-async def test_a_history_that_is_too_large_names_the_number_of_turns_that_fit(scheduler, monkeypatch):
-    async def brief(context: Context, chat: str):
-        return len(await context.history("messages", last=2))
+async def test_a_history_that_is_too_large_leaves_out_its_first_turns(scheduler, monkeypatch):
+    async def count(context: Context, chat: str):
+        return len(await context.history("messages"))
 
-    monkeypatch.setattr(reading, "MAX_HISTORY_BYTES", 5000)
-    scheduler.add_handler("brief", brief)
-    chat = scheduler.chat("obey", "T-1")
-    for _ in range(2):
-        await say(chat, "dump 3000")
+    monkeypatch.setattr(reading, "MAX_HISTORY_BYTES", 8000)
+    scheduler.add_handler("count", count)
+    for _ in range(3):
+        await say(scheduler.chat("count", "T-1"), "x" * 3000)
 
-    assert "pass last=2 or less" in str(await failure_of(await chat.send("Hi")))
-    assert await say(scheduler.chat("brief", "T-1"), "Hi") == 3
-    assert [turn.state for turn in await chat.turns()] == ["succeeded", "succeeded", "failed", "succeeded"]
+    assert await say(scheduler.chat("count", "T-1"), "Hi") == 5
 
 
 @pytest.mark.parametrize("size_bytes", [9, 999_999_999])

@@ -118,7 +118,7 @@ async def test_the_history_has_what_the_model_read_of_each_remembered_tool(sched
 
     assert requested_lines(service.requests[-1]) == [
         *("system: Be brief", "user: Go"),
-        *("call: rich {}", 'result: {"stock":3}', "call: retry {}", "result: name an order"),
+        *("call: rich {}", 'result: {"stock":3}', "call: retry {}", 'result: {"error":"name an order"}'),
         *("assistant: OK", "user: Thanks"),
     ]
     assert all(requested_lines(request).count("system: Be brief") == 1 for request in service.requests)

@@ -32,7 +32,7 @@ LOWEST_ROLES = {
         ActOn AnsweredRequests ArgumentsOf BatchAbort BatchDefinitionOf BatchFind BatchLookUp BatchOpen
         BatchResume BatchRows BatchSeal EditedFilesOf EmitEvent GoalFeedback HandlerOf LockAct PutBlob RunStart
         SearchTasks SignalOn SignalTask StoreRunTexts StoreTexts StoredTextsOf SubmitOne TaskLogs WrittenFilesOf
-        RunDefinition SearchRuns TaskTranscript ChatTurns ReadChatFile SendMessage StopChat
+        RunDefinition SearchRuns TaskTranscript ChatTurns ReadChatFile SendMessage StopChat AnnotateChat
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap
