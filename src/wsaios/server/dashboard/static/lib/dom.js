@@ -1,4 +1,5 @@
 // Build and update elements. A string always becomes a text node, never markup.
+import { isPinned } from "./pointer.js";
 
 const present = (value) => value !== null && value !== undefined && value !== false && value !== "";
 const flat = (children) => children.flat(Infinity).filter(present);
@@ -34,9 +35,28 @@ function replaceKeepingFolds(old, next) {
   if (!old.isEqualNode(next)) old.replaceWith(next);
 }
 
+/** Match the items of a list by their keys. One that is gone stays, disabled, while the pointer is on it. */
+function updateItems(parent, wanted) {
+  const before = [...parent.children];
+  const unmatched = new Map(before.map((item) => [item.dataset.item, item]));
+  const items = wanted.map((next) => {
+    const old = unmatched.get(next.dataset.item);
+    unmatched.delete(next.dataset.item);
+    if (old) update(old, [...next.childNodes]);
+    return old ?? next;
+  });
+  const gone = [...unmatched.values()].find(isPinned);
+  if (gone) {
+    for (const button of gone.querySelectorAll("button")) button.disabled = true;
+    items.splice(before.indexOf(gone), 0, gone);
+  }
+  arrange(parent, items);
+}
+
 /** Give `parent` these child elements. Unchanged ones stay, so that focus, selection and scrolling survive. */
 export function update(parent, ...children) {
   const wanted = flat(children);
+  if (wanted.length && wanted.every((next) => next.dataset?.item)) return updateItems(parent, wanted);
   wanted.forEach((next, index) => {
     const old = parent.childNodes[index];
     if (!old) parent.append(next);

@@ -56,7 +56,10 @@ export const failureCard = (error) =>
     error.traceback && h("pre", {}, tracebackText(error)),
   );
 
-/** Show `rows` in columns of [label, cell, class], or `otherwise` if there are none. */
+/**
+ * Show `rows` in columns of [label, cell, class], or `otherwise` if there are none. In a table with buttons, each row is
+ * an item (see pointer.js), which its `id`, its `name` or else its first cell identifies.
+ */
 export function table(rows, columns, otherwise) {
   if (!rows.length) return otherwise;
   const head = h(
@@ -71,6 +74,11 @@ export function table(rows, columns, otherwise) {
       columns.map(([label, cell, kind]) => h("td", { class: kind, "data-label": label }, cell(row))),
     ),
   );
+  if (body.some((line) => line.querySelector("button")))
+    for (const [index, line] of body.entries()) {
+      const { id, name } = rows[index];
+      line.dataset.item = `${head.firstChild.textContent}/${id ?? name ?? line.firstChild.textContent}`;
+    }
   return h("div", { class: "scroll" }, h("table", {}, h("thead", {}, head), h("tbody", {}, body)));
 }
 

@@ -44,7 +44,7 @@ export function approvalsPage({ root, query, signal }) {
   ];
   const wanted = filterValues(query, filters);
   const isFiltered = Object.values(wanted).some(Boolean);
-  const list = inbox({ keep: true });
+  const list = inbox();
   const rest = h("div", {}, card(null, empty(t("Loading…"))));
   root.append(heading(t("Approvals")), filterFields(query, filters), list.element, rest);
   return poll(signal, async () => {

@@ -128,6 +128,7 @@ export function chatPage({ root, id, query, signal }) {
     drawTurns(turns);
     followText(current);
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
+    approvals.tidy();
     update(bottom, cursor && pageLink(t("Latest turns"), address(query, { cursor: "" })));
     if (isFirstDrawing && current) bottom.scrollIntoView({ block: "end" });
   }

@@ -207,6 +207,7 @@ export function taskPage({ root, id, signal }) {
     if (wasUnfinished) live.connect();
     update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task, batch)));
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
+    approvals.tidy();
     update(
       outcome,
       why && why.waits_for !== "event" && whyCard(why),

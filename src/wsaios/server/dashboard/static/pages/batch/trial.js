@@ -138,7 +138,7 @@ export function trialBoard(signal, { runAll, onRunning }) {
   let [digest, trials, shown, following] = [null, [], null, new AbortController()];
   signal.addEventListener("abort", () => following.abort());
   const draw = () =>
-    list.replaceChildren(trials.length ? comparison(list.closest("form"), trials, shown, { show, runAll }) : "");
+    update(list, trials.length > 0 && comparison(list.closest("form"), trials, shown, { show, runAll }));
   async function reload() {
     const asked = digest;
     const found = asked ? await items("/trials", { digest: asked }) : [];

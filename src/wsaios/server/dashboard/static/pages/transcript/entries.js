@@ -14,6 +14,8 @@ import { briefValue, foldedJson } from "./texts.js";
 const CALL_FIELDS = ["tool", "arguments", "editable"];
 const USUAL_ENDINGS = new Set(["stop", "tool_call", "tool_use", "end_turn"]);
 
+const isWait = ({ kind }) => ["approval", "wait_for"].includes(kind);
+
 export const kindName = (kind) =>
   ({
     model: t("Model"),
@@ -109,12 +111,12 @@ function stepView(entry) {
 
 function content(entry, task, tools, status) {
   if (entry.kind === "model") return answerView(entry, tools);
-  return ["approval", "wait_for"].includes(entry.kind) ? waitView(entry, task, status) : stepView(entry);
+  return isWait(entry) ? waitView(entry, task, status) : stepView(entry);
 }
 
 /** Return "approved" or "rejected" for a wait whose answer has decided that. A tool runs only if it is approved. */
 function decisionOf({ kind, result }) {
-  if (!["approval", "wait_for"].includes(kind)) return null;
+  if (!isWait({ kind })) return null;
   const approved = isObject(result) ? result.approved : result;
   if (approved === true) return "approved";
   return approved === false || kind === "approval" ? "rejected" : null;
@@ -125,9 +127,10 @@ export function entryView(entry, task, { input, tools }) {
   const state = stateOf(entry);
   const outcome = state === "succeeded" ? decisionOf(entry) : state;
   const status = h("span", { class: "status" }, outcome && badge(outcome));
+  const item = isWait(entry) && `${task}/${entry.id}`;
   return h(
     "article",
-    { class: "entry", tabindex: -1, "data-kind": entry.kind, "data-state": state },
+    { class: "entry", tabindex: -1, "data-kind": entry.kind, "data-state": state, "data-item": item },
     entry.dropped > 0 && note(t("Earlier messages that this request left out: {0}", number(entry.dropped))),
     input.map(messageView),
     h(
