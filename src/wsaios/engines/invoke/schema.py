@@ -30,6 +30,13 @@ def arguments_schema(handler: Handler) -> dict[str, Any]:
     return schema | {"$defs": definitions} if definitions else schema
 
 
+def annotation_schema(annotation: Any) -> dict[str, Any]:
+    """Return the JSON Schema of one annotation, with the models that it refers to under ``$defs``."""
+    definitions: dict[str, Any] = {}
+    schema = _schema(annotation, definitions)
+    return schema | {"$defs": definitions} if definitions else schema
+
+
 def _schema(annotation: Any, definitions: dict[str, Any]) -> dict[str, Any]:
     options = members(annotation)
     if len(options) > 1:

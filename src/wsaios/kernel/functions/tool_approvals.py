@@ -4,18 +4,24 @@ from typing import Any, Final
 
 import msgspec
 
+from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.durable import approves
+from wsaios.kernel.functions.edited_values import fault_in_value
 from wsaios.kernel.functions.step_names import APPROVE
 
 _ANSWER_KEYS: Final = frozenset({"approved", "reason", "arguments"})
 
 
 class ShownCall(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The `show` of an approval. `editable` has the arguments that an answer may change, with their present values."""
+    """The `show` of an approval.
+
+    `editable` has the arguments that an answer may change, with their present values. `schemas` has their JSON Schemas.
+    """
 
     tool: str
     arguments: Any
     editable: dict[str, Any] = {}
+    schemas: dict[str, dict[str, Any]] = {}
 
 
 def shown_call(step: str, show: bytes) -> ShownCall | None:
@@ -34,22 +40,29 @@ def edits_in(answer: object) -> dict[str, Any]:
     return edits if isinstance(edits, dict) else {}
 
 
-def fault_in_answer(step: str, show: bytes, data: bytes) -> str:
-    """Say why a wait must not take an event with this data, or return an empty string. `show` and `data` are JSON.
+def fault_in_answer(step: str, show: bytes, data: bytes) -> InvalidInput | None:
+    """Return why a wait must not take an event with this data, if it must not. `show` and `data` are JSON.
 
     Whoever sends a value that would be ignored believes that they have approved another call than the one that runs.
     """
     call = shown_call(step, show)
     if call is None:
-        return ""
+        return None
     answer = msgspec.json.decode(data)
-    if not (isinstance(answer, dict) and approves(answer)):
-        return ""
+    return _fault_in_approval(call, answer) if isinstance(answer, dict) and approves(answer) else None
+
+
+def _fault_in_approval(call: ShownCall, answer: dict[str, Any]) -> InvalidInput | None:
     if unknown := sorted(answer.keys() - _ANSWER_KEYS):
-        return f"an approval can have the keys 'approved', 'reason' and 'arguments', but not {unknown[0]!r:.80}"
+        reason = f"an approval can have the keys 'approved', 'reason' and 'arguments', but not {unknown[0]!r:.80}"
+        return InvalidInput("data", reason)
     if not isinstance(answer.get("arguments", {}), dict):
-        return "'arguments' must be an object with the new value of each edited argument"
-    if fixed := sorted(edits_in(answer).keys() - call.editable.keys()):
-        editable = ", ".join(map(repr, call.editable)) or "none"
-        return f"the argument {fixed[0]!r:.80} of {call.tool} can't be edited; editable arguments: {editable}"
-    return ""
+        return InvalidInput("data", "'arguments' must be an object with the new value of each edited argument")
+    for name, value in edits_in(answer).items():
+        if name not in call.editable:
+            editable = ", ".join(map(repr, call.editable)) or "none"
+            reason = f"the argument {name!r:.80} of {call.tool} can't be edited; editable arguments: {editable}"
+            return InvalidInput("data", reason)
+        if fault := fault_in_value(value, call.schemas.get(name, {})):
+            return InvalidInput(f"data.arguments.{name}", fault)
+    return None

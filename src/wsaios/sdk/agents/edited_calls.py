@@ -1,13 +1,21 @@
 """Run a tool with the arguments that an approver has edited."""
 
 import inspect
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime, time
 from functools import partial
-from typing import Any
+from types import NoneType
+from typing import Any, Final
 
+import msgspec
+
+from wsaios.engines.invoke.schema import annotation_schema
 from wsaios.engines.invoke.signatures.annotations import parameters_of, signature_of
-from wsaios.kernel.codec.typed import converter_of
+from wsaios.kernel.codec.typed import Convert, converter_of, members
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.functions.edited_values import with_whole_numbers
+
+_FORMATS: Final = {datetime: "date-time", time: "time"}
 
 
 class UnfitEdit(Exception):  # it is a verdict
@@ -20,6 +28,20 @@ def check_editable(function: Callable[..., Any], editable: Sequence[str]) -> Non
         if name not in (parameters := _named_parameters(function)):
             reason = f"{function.__name__} has no parameter {name!r:.80}; it has: {', '.join(parameters) or 'none'}"
             raise InvalidInput("editable", reason)
+
+
+def schemas_of(function: Callable[..., Any], names: Iterable[str]) -> dict[str, dict[str, Any]]:
+    """Return the JSON Schemas of those of these parameters that have an annotation."""
+    annotations = {name: _named_parameters(function)[name].annotation for name in names}
+    return {name: _schema_of(kind) for name, kind in annotations.items() if kind is not inspect.Parameter.empty}
+
+
+def _schema_of(annotation: Any) -> dict[str, Any]:
+    # msgspec names these formats only for a value that must have a time zone.
+    for kind, name in _FORMATS.items():
+        if [member for member in members(annotation) if member is not NoneType] == [kind]:
+            return annotation_schema(annotation) | {"format": name}
+    return annotation_schema(annotation)
 
 
 def with_edits(call: partial[Any], edits: Mapping[str, Any]) -> partial[Any]:
@@ -38,11 +60,18 @@ def with_edits(call: partial[Any], edits: Mapping[str, Any]) -> partial[Any]:
         annotation = parameters[name].annotation
         convert = None if annotation is inspect.Parameter.empty else converter_of(annotation)
         try:
-            bound.arguments[name] = value if convert is None else convert(value)
+            bound.arguments[name] = value if convert is None else _converted(value, convert)
         except Exception as error:  # a user's validator may raise anything
             reason = f"the new value of {name!r} is invalid: {error}"
             raise UnfitEdit(reason) from error
     return partial(call.func, *bound.args, **bound.kwargs)
+
+
+def _converted(value: Any, convert: Convert) -> Any:
+    try:
+        return convert(value)
+    except msgspec.ValidationError:
+        return convert(with_whole_numbers(value))
 
 
 def _named_parameters(function: Callable[..., Any]) -> dict[str, inspect.Parameter]:

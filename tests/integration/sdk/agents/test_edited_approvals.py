@@ -1,7 +1,9 @@
 """Approvals that change an argument of their tool call."""
 
 from decimal import Decimal
+from typing import Annotated
 
+import msgspec
 import pytest
 
 from tests.integration.engines.durable.conftest import LIMIT_S
@@ -60,6 +62,8 @@ async def test_the_tool_runs_with_the_edited_values_as_their_types(scheduler):
         (["amount"], {"amount": 40}, "but not 'amount'"),
         (["amount"], {"arguments": {"amount": 40, "order": "B2"}}, "'order' of pay can't be edited.*: 'amount'"),
         (["amount"], {"arguments": [40]}, "must be an object"),
+        (["amount"], {"arguments": {"amount": "forty"}}, "data.arguments.amount: must be a number"),
+        (["note"], {"arguments": {"note": 5}}, "data.arguments.note: must be text"),
         ([], {"arguments": {"amount": 40}}, "editable arguments: none"),
     ],
 )
@@ -89,11 +93,28 @@ async def test_an_invalid_answer_that_precedes_the_wait_is_dropped(scheduler):
     assert await task.result(LIMIT_S) == "paid 40"
 
 
-async def test_a_value_that_does_not_fit_its_annotation_denies_the_call(scheduler):
-    task, wait = await asked(scheduler, "amount")
-    await task.signal(wait.name, {"approved": True, "arguments": {"amount": "forty"}})
+async def test_a_whole_number_with_a_fraction_of_zero_is_paid_as_an_integer(scheduler):
+    async def pay_cents(order: str, amount: int) -> str:
+        return f"paid {amount!r}"
 
-    assert "the new value of 'amount' is invalid" in await task.result(LIMIT_S)
+    task = await start(scheduler, paying([step(approval=True, editable=["amount"])(pay_cents)]))
+    (wait,) = await approvals_of(task)
+    with pytest.raises(InvalidInput, match="must be a whole number"):
+        await task.signal(wait.name, {"approved": True, "arguments": {"amount": 40.5}})
+    await task.signal(wait.name, {"approved": True, "arguments": {"amount": 40.0}})
+
+    assert await task.result(LIMIT_S) == "paid 40"
+
+
+async def test_a_value_that_only_the_tool_can_check_denies_the_call(scheduler):
+    async def pay_order(order: Annotated[str, msgspec.Meta(pattern="^A")], amount: Decimal) -> str:
+        return await pay(order, amount)
+
+    task = await start(scheduler, paying([step(approval=True, editable=["order"])(pay_order)]))
+    (wait,) = await approvals_of(task)
+    await task.signal(wait.name, {"approved": True, "arguments": {"order": "B2"}})
+
+    assert "the new value of 'order' is invalid" in await task.result(LIMIT_S)
     assert paid == []
 
 
