@@ -14,6 +14,8 @@ LEADER_BYTES: Final = 64 << 20
 PART_BYTES: Final = 512
 """What each part counts towards those limits, in addition to its text."""
 UNKNOWN_TASK: Final = "unknown"
+REASONING: Final = "\nreasoning"
+"""Follows a step's name in that of the part with its model's reasoning. No other name has a line break."""
 _MIN_GAP_S: Final = 0.01
 _MAX_GAP_S: Final = 0.1
 _GAP_PER_STREAM_S: Final = 0.0004
@@ -44,11 +46,18 @@ class Position(NamedTuple):
 
 
 class TextCursor(msgspec.Struct, frozen=True, array_like=True):
-    """A reader's position in each part of a task. `leader` is the scheduler that last sent it stored answers."""
+    """A reader's position in each part of a task.
+
+    Attributes:
+        leader: The scheduler that last sent it stored answers.
+        revision: Set only for a reader who follows a turn of a chat. It changes whenever the stored turn may have, and
+            the reader then gets a page even without new text. Only such a reader gets the `REASONING` parts.
+    """
 
     task: Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
     positions: dict[str, Position] = {}
     leader: int = 0
+    revision: int | None = None
 
 
 class TextPage(msgspec.Struct, frozen=True, array_like=True):

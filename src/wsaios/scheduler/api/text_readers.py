@@ -21,9 +21,9 @@ _RETRY_S: Final = 0.25
 class _Reader:
     """What one reader has not taken yet."""
 
-    def __init__(self, task: int) -> None:
+    def __init__(self, task: int, revision: int | None) -> None:
         # No leader has this id. It keeps a transport that reads ahead from taking this reader for one that has left.
-        self.unread = UnreadText(TextCursor(task, leader=randbits(48)))
+        self.unread = UnreadText(TextCursor(task, leader=randbits(48), revision=revision))
         self._error: Exception | None = None
         self._answered = asyncio.Event()
         self._answered_s = time.monotonic()
@@ -118,8 +118,11 @@ class TextReaders:
         self._min_gap_s = min_gap_s
         self._pollers: dict[asyncio.AbstractEventLoop, _Poller] = {}
 
-    async def pages(self, task: int) -> AsyncGenerator[TextPage]:
+    async def pages(self, task: int, *, follows_turn: bool = False) -> AsyncGenerator[TextPage]:
         """Yield a task's text from its beginning until the task ends, and an empty page at least every few seconds.
+
+        With `follows_turn`, read the stored turn whenever a page's ``cursor.revision`` differs from the last one. The
+        pages then also have the model's reasoning, in parts whose names end with `REASONING`.
 
         Raises:
             UnknownTask: no task has this id.
@@ -127,7 +130,7 @@ class TextReaders:
         """
         loop = asyncio.get_running_loop()
         poller = self._pollers.setdefault(loop, _Poller(self._send, self._min_gap_s))
-        reader = _Reader(task)
+        reader = _Reader(task, 0 if follows_turn else None)
         poller.readers.add(reader)
         poller.schedule(reader)
         try:

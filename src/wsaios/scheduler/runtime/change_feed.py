@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 
+from wsaios.kernel.chats.records import CHATS, task_of
 from wsaios.kernel.ports.engine import ProgressReport
 from wsaios.kernel.ports.events import Event, Reported
 from wsaios.kernel.ports.ledger import Commit
@@ -59,6 +60,7 @@ def _changed(commit: Commit, events: Sequence[Event]) -> Iterator[int]:
     for rows in (commit.updated, commit.replayed, commit.ended, commit.batches, commit.runs):
         yield from (row.id for row in rows)
     yield from _runs_with_changed_steps(commit)
+    yield from (task_of(change.key) for change in commit.records if change.collection == CHATS and change.value)
     for component, key, _ in commit.facts:
         if component == "pause" and key.startswith("batch:"):
             yield int(key.removeprefix("batch:"))

@@ -83,7 +83,8 @@ class _Subscription:
             for place, page in PAGES.decode(self.partial_push).items():
                 stream = self.streams[place]
                 before = stream.unread.cursor
-                after = TextCursor(before.task, before.positions | page.cursor.positions, page.cursor.leader)
+                positions = before.positions | page.cursor.positions
+                after = TextCursor(before.task, positions, page.cursor.leader, page.cursor.revision)
                 stream.add(TextPage(after, page.pieces, page.state))
             self.partial_push.clear()
 
