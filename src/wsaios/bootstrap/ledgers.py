@@ -6,7 +6,7 @@ from wsaios.bootstrap.settings import Settings
 from wsaios.kernel.errors import MissingExtra
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Ledger, Reads, RecoveryState
-from wsaios.ledger.leadership import Holder, holder_of
+from wsaios.ledger.leadership import SERVICE, Holder, holder_of
 from wsaios.ledger.location import is_service, ledger_url, locate
 from wsaios.ledger.sqlite import SqliteLedger
 
@@ -81,7 +81,7 @@ def live_leader(ledger: str | None) -> Holder | None:
     """
     url = ledger_url(ledger)
     if is_service(url):
-        return Holder("owner", "wsaios serve", "", 0, "", "", 0)
+        return Holder("owner", SERVICE, "", 0, "", "", 0)
     location = locate(url)
     if not location.remote and location.path is None:
         return None

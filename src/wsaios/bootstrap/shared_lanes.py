@@ -1,6 +1,6 @@
 """Local lanes that the workers of an application's copies serve too."""
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -39,6 +39,20 @@ class SharedLanes:
         self._registered = registered
         self._on_workers = frozenset(application)
         self._supplies = dict.fromkeys(lanes, Supply())
+        self._in_leader: Mapping[str, Collection[str]] = {}
+
+    @property
+    def runs_in_leader(self) -> bool:
+        """Whether `keep_in_leader` is still in effect."""
+        return bool(self._in_leader)
+
+    def keep_in_leader(self, handlers: Mapping[str, Collection[str]]) -> None:
+        """Run these handlers of each lane in this process, until workers offer all of them.
+
+        They move together, and only then, because a lane's engine rejects a handler that no worker has offered to it.
+        """
+        self._in_leader = handlers
+        self._on_workers = self._on_workers.difference(*handlers.values())
 
     def on_workers(self, handler: str) -> bool:
         """Return whether a handler's calls go to workers."""
@@ -48,6 +62,9 @@ class SharedLanes:
         """Take note of what a lane's workers offer. During a deploy, they may have handlers that the leader lacks."""
         self._supplies[lane] = supply
         self.add_on_workers(supply.handlers)
+        if all(self._supplies[name].handlers.keys() >= set(handlers) for name, handlers in self._in_leader.items()):
+            self._on_workers = self._on_workers.union(*self._in_leader.values())
+            self._in_leader = {}
 
     def supplies(self) -> Iterable[Supply]:
         """Return what the workers of each lane offer."""

@@ -421,6 +421,10 @@ class LedgerOwned(OperatorError):
         self.owner = owner
 
 
+class NeedsLeader(OperatorError):
+    """A service cannot answer the request, because a command leads its ledger, or because nothing does."""
+
+
 class LedgerTooNew(OperatorError):
     """A newer version of WSAIOS wrote this ledger."""
 

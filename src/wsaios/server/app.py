@@ -22,6 +22,7 @@ from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.caller import is_offered
 from wsaios.server.access.gate import Access
+from wsaios.server.leader_status import leader_status
 from wsaios.server.models import context_window, model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.activity import Activity
@@ -71,6 +72,7 @@ class Server:
             feed=view.change_feed,
             texts=TextReaders(responder.ask),
             role=view.role,
+            leader_status=partial(leader_status, scheduler),
             plan_upload=partial(UploadPlan, view),
             preview_file=preview_file,
             estimate=self._estimate,

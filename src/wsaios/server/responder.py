@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import msgspec
 
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, NeedsLeader, NoOwner
 from wsaios.kernel.tasks.task import Batch as BatchRow
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.streams import CompletionStream
@@ -27,6 +27,7 @@ from wsaios.scheduler.requests import (
 )
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.handles import Batch
+from wsaios.server.leader_status import leader_status
 from wsaios.transport.connect import OpenUpload
 
 _ADMISSION_POLLS: Final = 500
@@ -49,6 +50,16 @@ class GatewayResponder:
 
     async def ask[A](self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error."""
+        if self._scheduler.on_standby:
+            leader_status(self._scheduler).check(request)
+        try:
+            return await self._answer(request)
+        except NoOwner as error:
+            if (status := leader_status(self._scheduler)).kind == "none" and not status.takes_over:
+                raise NeedsLeader(status.explained()) from error
+            raise
+
+    async def _answer[A](self, request: Request[A]) -> A:
         standby = self._scheduler.standby
         answer: Any
         if isinstance(request, SubmitOne) and request.token and self._has_intake:

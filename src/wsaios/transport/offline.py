@@ -69,10 +69,13 @@ class OfflineAccess:
         Raises:
             NoOwner: only a running scheduler can answer it.
             LedgerOwned: a scheduler has started in the meantime; send the request there.
-            LedgerUnavailable: the ledger does not exist or cannot be read.
+            LedgerUnavailable: the ledger does not exist or cannot be read, or it is older and the request only reads.
         """
         if request.writes:
             self._check(request)
+            if request.only_reads():
+                # Leading would migrate an older ledger, which its own release could then no longer open.
+                await self.reader().ask(ListBatches(1))
             return await self.run_as_leader(lambda dispatcher: dispatcher.ask(request), changes=request.changes())
         reader = self.reader()
         try:

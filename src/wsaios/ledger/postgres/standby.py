@@ -5,6 +5,7 @@ import time
 from typing import Any, Final
 
 from wsaios.kernel.errors import LedgerUnavailable
+from wsaios.ledger.leadership import Holder
 from wsaios.ledger.postgres.connection import SharedConnection
 from wsaios.ledger.postgres.driver.session import Session
 from wsaios.ledger.postgres.leadership import ReconnectGrace, claim_of
@@ -23,6 +24,7 @@ class PostgresWatch:
         self._polled_s = 0.0
         self._session: Session | None = None
         self._lapsed = False
+        self.holder: Holder | None = None
 
     @property
     def is_on_replica(self) -> bool:
@@ -77,4 +79,5 @@ class PostgresWatch:
         self._session = session
         self._polled_s = now_s
         self._lapsed = claim.lapsed
+        self.holder = None if claim.free else claim.holder
         return claim.free and not await self._grace.protects(session, claim, now_s)

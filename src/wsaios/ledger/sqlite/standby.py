@@ -5,7 +5,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from wsaios.ledger.leadership import is_locked
+from wsaios.ledger.leadership import Holder, holder_of, is_locked
 from wsaios.ledger.location import Location
 from wsaios.ledger.sqlite.connection import connect_reader, translated
 from wsaios.ledger.statements import statements
@@ -20,13 +20,16 @@ class SqliteWatch:
         self._location = location
         self._path = path
         self._sql = statements("sqlite", "standby")
+        self.holder: Holder | None = None
 
     def begin(self) -> None:
         """Do nothing: a lock does not expire."""
 
     async def free(self) -> bool:
         """Return whether no process holds the ledger's lock."""
-        return not is_locked(self._location.lock)
+        is_free = not is_locked(self._location.lock)
+        self.holder = None if is_free else holder_of(self._location.lock)
+        return is_free
 
     async def announce(self, *, willing: bool) -> None:
         """Do nothing: a client that has seen a leader waits for the next one anyway."""

@@ -23,6 +23,7 @@ from wsaios.system import features
 _RESTART_WAITS_S: Final = (0.0, 1.0, 2.0, 5.0, 10.0, 30.0)
 """The waits before a worker is restarted, by the number of workers in a row that ended before they could serve."""
 _POLL_S: Final = 0.05
+_ALONE_POLL_S: Final = 0.25
 _LAST_REPORTS_S: Final = 1.0
 """How long the leader waits beyond the grace period for the last messages of draining workers."""
 
@@ -50,11 +51,14 @@ async def start_alone(scheduler: Scheduler, reason: str) -> None:
 class Copy:
     """Keeps a worker process beside a scheduler. Create it before the scheduler starts.
 
+    If it `starts_in_process`, it runs the handlers in the scheduler's own process, which is faster, for as long as it
+    is the only copy. It starts its worker process when it meets another copy, and keeps it from then on.
+
     Raises:
         InvalidInput: the scheduler's settings do not allow copies.
     """
 
-    def __init__(self, scheduler: Scheduler, application: Application) -> None:
+    def __init__(self, scheduler: Scheduler, application: Application, *, starts_in_process: bool = False) -> None:
         self._view = view = view_of(scheduler)
         if not view.serves:
             raise InvalidInput(option("app"), "its Scheduler has Settings(serves=False), so no worker could reach it")
@@ -64,14 +68,24 @@ class Copy:
         self._lanes = handlers_by_lane(view)
         self._relay = Relay(scheduler.url, view.log.warning)
         self._sharing = view.share_work(self._relay, COPY_OF + application.name)
+        self._is_alone = starts_in_process
+        if starts_in_process:
+            self._sharing.keep_in_leader(self._lanes)
         self._worker: WorkerProcess | None = None
         self._runs: dict[WorkerProcess, asyncio.Task[int]] = {}
         """The current worker, and those before it that were still finishing their calls when it started."""
         self._stopping = asyncio.Event()
 
+    def is_alone(self) -> bool:
+        """Return whether it started in process, and has neither needed a worker process nor seen another copy's."""
+        needs_worker = bool(self._lanes) and (self._view.role() == "standby" or not self._sharing.runs_in_leader)
+        self._is_alone = self._is_alone and not needs_worker and not self._sharing.workers()
+        return self._is_alone
+
     def is_ready(self) -> bool:
         """Return whether this copy reaches its ledger, and has a worker that takes calls if it needs one."""
-        has_worker = not self._lanes or (self._worker is not None and self._worker.takes_calls)
+        runs_calls_itself = self._sharing.runs_in_leader and self._view.role() == "owner"
+        has_worker = not self._lanes or runs_calls_itself or (self._worker is not None and self._worker.takes_calls)
         return has_worker and not self._stopping.is_set() and self._view.is_ready()
 
     @asynccontextmanager
@@ -96,10 +110,13 @@ class Copy:
                 worker.drain()
             await supervising
             await asyncio.gather(*self._runs.values(), return_exceptions=True)
-            await self._hand_over(until_s)
+            if not self.is_alone():
+                await self._hand_over(until_s)
 
     async def _supervise(self, on_drained: Callable[[], None]) -> None:
         """Start a new worker whenever the current one dies or asks to be replaced."""
+        while self._lanes and self.is_alone() and not self._stopping.is_set():
+            await self._pause(_ALONE_POLL_S)
         failed_starts = 0
         while self._lanes and not self._stopping.is_set():
             setup = WorkerSetup(self._application, new_worker_id(), self._grace_s, StderrLog.redirect is not None)
@@ -122,8 +139,12 @@ class Copy:
             failed_starts = 0 if worker.lanes else failed_starts + 1
             wait_s = _RESTART_WAITS_S[min(failed_starts, len(_RESTART_WAITS_S) - 1)]
             self._view.log.error("the worker process has ended; restarting it", status=status, again_in_s=wait_s)
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._stopping.wait(), wait_s)
+            await self._pause(wait_s)
+
+    async def _pause(self, pause_s: float) -> None:
+        """Sleep, unless the copy stops meanwhile."""
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._stopping.wait(), pause_s)
 
     async def _hand_over(self, until_s: float) -> None:
         """As the leader, finish what the next one could not adopt. Other copies go on starting tasks meanwhile."""

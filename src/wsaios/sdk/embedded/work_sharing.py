@@ -1,6 +1,6 @@
 """What a copy of an application needs of its scheduler."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.remote.transport import CopyTransport
@@ -13,6 +13,15 @@ class WorkSharing:
     def __init__(self, wiring: Wiring, application: Iterable[str], transport: CopyTransport) -> None:
         self._wiring = wiring
         self._remote = wiring.share_lanes(application, transport)
+
+    @property
+    def runs_in_leader(self) -> bool:
+        """Whether `keep_in_leader` is still in effect."""
+        return self._remote.shared.runs_in_leader
+
+    def keep_in_leader(self, handlers: Mapping[str, Collection[str]]) -> None:
+        """Run these handlers of each lane in this process, until workers offer all of them."""
+        self._remote.keep_in_leader(handlers)
 
     def workers(self) -> list[WorkerView]:
         """List the workers of all copies."""

@@ -88,7 +88,7 @@ def headers_of(error: Exception) -> dict[str, str]:
 
 def is_private(error: Exception) -> bool:
     """Return whether an error's message may name paths or hosts of the server, and so belongs only in its log."""
-    return not isinstance(error, HTTPException | errors.CallerError | errors.MissingExtra)
+    return not isinstance(error, HTTPException | errors.CallerError | errors.MissingExtra | errors.NeedsLeader)
 
 
 def problem_of(error: Exception) -> Problem:

@@ -42,7 +42,7 @@ def test_a_module_that_runs_its_scheduler_at_import_is_refused(sqlite_site):
 @pytest.mark.slow
 async def test_a_scheduler_beside_a_copy_is_told_how_to_take_part(sqlite_site):
     sqlite_site.copy()
-    with pytest.raises(LedgerOwned, match=f"`wsaios serve --app {APP} --copy`; to submit tasks, use a wsaios.Client"):
+    with pytest.raises(LedgerOwned, match=f"`wsaios serve --app {APP}`; to submit tasks, use a wsaios.Client"):
         await wsaios.Scheduler(sqlite_site.url).start()
 
 

@@ -20,7 +20,7 @@ def pair(request, tmp_path_factory):
         folder, f"sqlite:///{folder}/work.db" if on_sqlite else request.getfixturevalue("postgres").fresh()
     ) as site:
         site.leader = site.copy()
-        site.other = site.start("serve", "--app", APP, "--copy", "--port", 0) if on_sqlite else site.copy()
+        site.other = site.start("serve", "--app", APP, "--port", 0) if on_sqlite else site.copy()
         site.workers(2)
         yield site
 

@@ -131,7 +131,7 @@ def test_a_standby_with_a_front_end_gives_the_same_answers(
     # A standby with another admin key does not pass streams on.
     admin_key = ADMIN_KEY if passes_streams_on else ADMIN_KEY[::-1]
     key = server.new_key(unique(), "submitter")
-    with Served(server.folder, "--standby", "--front-ends", 1, key=admin_key, env=environment) as standby:
+    with Served(server.folder, "--front-ends", 1, key=admin_key, env=environment) as standby:
         assert until(lambda: ("cannot pass streams on" in standby.output) != passes_streams_on)
         through = client.with_options(base_url=standby.url, api_key=key)
         please = [{"role": "user", "content": "Please weather in Lima"}]

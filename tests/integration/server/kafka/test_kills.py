@@ -73,7 +73,7 @@ def test_no_record_is_lost_repeated_or_out_of_order(kafka, postgres, tmp_path):
 
         def serve():
             model_key = unique("key-of-one-server-")
-            served = Served(tmp_path, "--standby", env={"WSAIOS_LEDGER": ledger, "OPENAI_API_KEY": model_key})
+            served = Served(tmp_path, env={"WSAIOS_LEDGER": ledger, "OPENAI_API_KEY": model_key})
             served.model_key = model_key
             return servers.enter_context(served)
 

@@ -61,7 +61,7 @@ def test_records_and_runs_outlast_an_outage_a_refused_key_and_killed_leaders(kaf
         source.send(*((f"key-{n % KEYS}", {"n": n}) for n in range(RECORDS)))
 
         def serve():
-            return Served(tmp_path, "--standby", env={"WSAIOS_LEDGER": url})
+            return Served(tmp_path, env={"WSAIOS_LEDGER": url})
 
         with serve() as served:
             runs = [client.run_workflow(WORKFLOW, input={"text": f"run {n}"}) for n in range(RUNS)]

@@ -55,7 +55,7 @@ def test_a_result_that_the_broker_would_not_take_is_left_out(broker, tmp_path):
 
 @pytest.mark.critical
 def test_a_standby_takes_what_a_killed_leader_had_not_stored(broker, tmp_path):
-    handlers = ("--handler", "tests.integration.server.service.app:release", "--standby")
+    handlers = ("--handler", "tests.integration.server.service.app:release")
     topic = f"tasks/{handlers[1]}"
     configure(tmp_path, broker, 'tenant = "plant"\n[access.quotas.plant]\nrequest_limit = "5/h"\n')
     with subscribed(tmp_path, *handlers) as leader, Served(tmp_path, *handlers) as standby, Sender(broker) as sender:

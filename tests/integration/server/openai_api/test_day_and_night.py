@@ -187,7 +187,7 @@ def test_a_day_and_a_night(tmp_path, seed):
         (tmp_path / "wsaios.toml").write_text(CONFIG.format(*(server.url for server in servers)))
         pass_minutes(tmp_path, 0)
         first = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, env=ENV))
-        second = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, "--standby", env=ENV))
+        second = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, env=ENV))
         stack.callback(night.set)
         keys = [first.new_key(tenant, "submitter") for tenant in ("sales", "support")]
         callers = [service.client(key, base_url=service.url) for service in (first, second) for key in keys]
@@ -203,7 +203,7 @@ def test_a_day_and_a_night(tmp_path, seed):
         # After a change of leader, a batch takes every slot that it can get.
         pass_minutes(tmp_path, 6 * 60)
         lose_the_leader_in_mid_stream(first, second, callers[-1])
-        third = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, "--standby", env=ENV))
+        third = stack.enter_context(Served(tmp_path, *ON_SQLITE, *CLOCK, env=ENV))
         callers = [service.client(key, base_url=service.url) for service in (second, third) for key in keys]
         batch = create(sales, [chat(row, f"row {row}", model="chat") for row in range(ROWS)])
         load = {"slots": 4, "busy": 3, "waiting": ROWS - 3}

@@ -23,7 +23,7 @@ def chat(server, text, **options):
 def test_only_the_chats_whose_callers_still_wait_are_sent_and_charged(tmp_path):
     with Provider() as provider, ThreadPoolExecutor(3) as pool:
         (tmp_path / "wsaios.toml").write_text(f'[models.chat]\nbase_url = "{provider.url}"\nrunning = 1\n')
-        with Served(tmp_path, env=ENV) as leader, Served(tmp_path, "--standby", env=ENV) as standby:
+        with Served(tmp_path, env=ENV) as leader, Served(tmp_path, env=ENV) as standby:
             ok(leader.http.post("/all/pause"))
             pool.submit(chat, leader, "lost")
             pool.submit(chat, leader, "lost", stream=True)

@@ -343,7 +343,7 @@ def test_a_standby_answers_and_streams(tmp_path, provider, request, database):
     name = unique()
     with (
         Served(tmp_path, *ledger, env=ENV) as owner,
-        Served(tmp_path, *ledger, "--standby", env=ENV) as standby,
+        Served(tmp_path, *ledger, env=ENV) as standby,
         client_of(standby, max_retries=0) as client,
     ):
         assert "as a standby" in standby.output
@@ -426,7 +426,7 @@ def test_a_standby_that_does_not_find_its_leader_collects_the_models_stream(tmp_
     with (
         # The service at that address has the same key and models, but leads another ledger.
         Served(tmp_path, "--advertise", server.url, env=ENV) as owner,
-        Served(tmp_path, "--standby", env=ENV) as standby,
+        Served(tmp_path, env=ENV) as standby,
         client_of(standby, max_retries=0) as client,
     ):
         until(lambda: "does not lead this ledger" in standby.output)
@@ -448,7 +448,7 @@ def test_a_standby_with_tls_passes_streams_on_only_over_tls(tmp_path, provider, 
     tls = ("--tls-cert", "both.pem")
     with (
         Served(tmp_path, *(tls if leader_has_tls else ()), env=ENV),
-        Served(tmp_path, *tls, "--standby", env=ENV) as standby,
+        Served(tmp_path, *tls, env=ENV) as standby,
         client_of(standby, max_retries=0) as client,
     ):
         assert text_of(ask(client, "hi", stream=True)) == "hi"

@@ -269,7 +269,7 @@ def test_batch_run_refuses_a_file_before_any_call(folder, provider, line, option
 def test_a_standby_and_a_front_end_rank(folder):
     with (
         Served(folder, *ON_SQLITE, "--front-ends", 1, env=ENV) as leader,
-        Served(folder, *ON_SQLITE, "--standby", env=ENV) as standby,
+        Served(folder, *ON_SQLITE, env=ENV) as standby,
     ):
         assert "as a standby" in standby.output
         assert len(leader.front_end_processes()) == 1

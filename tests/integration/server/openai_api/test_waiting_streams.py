@@ -86,7 +86,7 @@ def test_a_waiting_stream_gets_headers_and_comments_and_then_its_answer(server, 
 @pytest.mark.slow
 @pytest.mark.parametrize("check", [check_comments_and_answer, check_pings_and_message])
 def test_a_standby_keeps_a_waiting_stream_alive_too(server, occupy, check):
-    with Served(server.folder, *HANDLER, "--standby", env=ENV) as standby:
+    with Served(server.folder, *HANDLER, env=ENV) as standby:
         check(standby, occupy())
 
 

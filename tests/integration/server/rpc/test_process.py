@@ -78,7 +78,7 @@ def test_a_handler_can_fork_beside_the_server(tmp_path):
 def test_a_standby_serves_and_sigterm_ends_its_streams(tmp_path):
     with (
         Served(tmp_path, *GRPC_APP) as owner,
-        Served(tmp_path, "--standby", "--grpc-port", "0") as standby,
+        Served(tmp_path, "--grpc-port", "0") as standby,
         channel_to(owner) as first,
         channel_to(standby) as second,
         Caller(second).stream() as (send, updates),

@@ -343,7 +343,7 @@ def test_a_request_that_outlasts_the_drain_gets_an_error_and_a_hung_front_end_is
 @pytest.mark.critical
 def test_the_front_ends_of_a_standby_serve_it_before_and_after_its_takeover(tmp_path, url):
     (tmp_path / "work.py").write_text("async def one():\n    return 1\n")
-    arguments = ("--handler", "work:one", "--ledger", url, "--standby", "--front-ends", 1)
+    arguments = ("--handler", "work:one", "--ledger", url, "--front-ends", 1)
     with Served(tmp_path, *arguments) as leader, Served(tmp_path, *arguments) as standby:
         tasks = [post_task(server, {"handler": "work:one"}) for server in (leader, standby)]
         leader.kill()

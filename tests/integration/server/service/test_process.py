@@ -77,7 +77,7 @@ def test_a_crash_loses_no_acknowledged_task_and_doubles_no_retried_one(tmp_path)
 
 def test_a_standby_serves_and_then_takes_over(tmp_path, url):
     (tmp_path / "work.py").write_text(WORK)
-    arguments = (*HANDLERS, "--ledger", url, "--standby")
+    arguments = (*HANDLERS, "--ledger", url)
     with Served(tmp_path, *arguments) as owner, Served(tmp_path, *arguments) as standby:
         http = standby.client(standby.new_key("acme", "operator"))
         assert ok(http.get(f"{standby.url}/readyz")) == {"role": "standby"}

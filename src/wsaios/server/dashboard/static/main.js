@@ -14,6 +14,7 @@ import { batchPage } from "./pages/batch/page.js";
 import { batchList } from "./pages/batches.js";
 import { chatList, chatPage } from "./pages/chats.js";
 import { goalList, goalPage } from "./pages/goals.js";
+import { watchLeader } from "./pages/leader.js";
 import { limitList } from "./pages/limits.js";
 import { overviewPage } from "./pages/overview.js";
 import { modelList, usagePage, workerList } from "./pages/resources.js";
@@ -68,17 +69,21 @@ const groups = () => [
 const sections = () => groups().flatMap(([, members]) => members);
 const isOffered = ({ role }) => !role || hasRole(role);
 let shown = new AbortController();
-// The notice of alerts outlives a page, so that it does not flicker.
+// These notices outlive a page, so that they do not flicker.
 const banner = h("div", { id: "banner", role: "status" });
+const leaderBanner = h("div", { id: "leader", role: "status" });
 let watched = null;
 
-/** Watch the alerts anew whenever the key has changed. */
+/** Watch the alerts and the leader anew whenever the key has changed. */
 function watch(key) {
   if (watched?.key === key) return;
   watched?.controller.abort();
   watched = { key, controller: new AbortController() };
   banner.replaceChildren();
-  if (key) watchAlerts(banner, watched.controller.signal);
+  leaderBanner.replaceChildren();
+  if (!key) return;
+  watchAlerts(banner, watched.controller.signal);
+  watchLeader(leaderBanner, watched.controller.signal);
 }
 
 function switchTheme() {
@@ -136,7 +141,7 @@ async function show() {
   const page = id ? section?.one : section?.list;
   const root = h("main", { "data-loading": t("Loading…") });
   const menu = navigation(name);
-  app.replaceChildren(menu, h("div", { class: "content" }, banner, root));
+  app.replaceChildren(menu, h("div", { class: "content" }, banner, leaderBanner, root));
   document.title = section ? `${section.title} · WSAIOS` : "WSAIOS";
   if (!page) return root.append(empty(t("There is no such page.")));
   try {
