@@ -10,7 +10,7 @@ from wsaios.config.file import read_config
 from wsaios.kernel.errors import LedgerOwned, NoOwner, UnknownHandler, WsaiosError
 from wsaios.kernel.message import option
 from wsaios.kernel.tasks.task import MODEL
-from wsaios.ledger.leadership import Holder
+from wsaios.ledger.leadership import SERVICE, Holder
 from wsaios.ledger.location import locate
 
 
@@ -35,11 +35,22 @@ def using_leader(url: str, holder: Holder) -> Iterator[None]:
         advice = f"it does not have {error.name}, so pick one that it has, add this one to it, stop it"
         if (name := _declared_name(error.name)) is not None:
             advice = f"it does not have {error.name}, which wsaios.toml calls {name}, so use that name, stop it"
+        elif holder.who == SERVICE:
+            advice = _advice_beside_service(error.name)
         raise owned(url, holder, advice) from error
     except (LedgerOwned, NoOwner) as error:
         if live_leader(url) is None:
             raise
         raise owned(url, holder, "it doesn't accept other work, so wait until it has finished") from error
+
+
+def _advice_beside_service(handler: str) -> str:
+    """Return how to run a batch whose handler a service lacks. The service keeps the ledger for its other callers."""
+    add = f"restart it as `wsaios serve --handler {handler}`"
+    if handler.startswith(MODEL):
+        add = f'add [models."{handler.removeprefix(MODEL)}"] to its wsaios.toml'
+    first = "stop it, repeat this command, and run `wsaios serve` again to watch the batch"
+    return f"it does not have {handler}, so {first}; otherwise {add}"
 
 
 def _declared_name(handler: str) -> str | None:

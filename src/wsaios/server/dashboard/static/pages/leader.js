@@ -6,7 +6,8 @@ import { poll } from "../lib/live.js";
 
 function state({ kind, name, pid }) {
   if (kind === "none") return t("No scheduler is running. Submitted work waits, and the gateway is unavailable.");
-  if (kind === "scheduler") return t("{0} (pid {1}) runs the tasks, so only its handlers and models can run.", name, pid);
+  if (kind === "scheduler")
+    return t("{0} (pid {1}) runs the tasks, so only its handlers and models can run.", name, pid);
   return t("{0} (pid {1}) has the ledger. You can follow and control work, but not start any.", name, pid);
 }
 
