@@ -26,7 +26,8 @@ async def test_what_a_probe_calls_unknown_has_been_reported_if_it_ran(exact: Rig
         gone = {ref for ref, state in found.items() if state == "unknown"}
         assert all(exact.final(ref) is not None for ref in gone)
         waiting -= gone
-        await asyncio.sleep(0)
+        # A loop that never sleeps keeps the GIL from a broker's threads, which then fall behind their heartbeats.
+        await asyncio.sleep(0.001)
 
 
 async def test_draining_waits_for_what_runs(exact: Rig, lane: str) -> None:

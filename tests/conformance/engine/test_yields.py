@@ -30,7 +30,7 @@ async def test_a_preempted_call_releases_its_slot_and_continues_when_resumed(exa
         exact.engine.resume([Resumed(ref, None)])
         async with asyncio.timeout(TIMEOUT_S):
             while exact.engine.capacity()["default"] != SLOTS - 1:  # noqa: ASYNC110  # nothing is reported
-                await asyncio.sleep(0)
+                await asyncio.sleep(0.001)
     exact.release()
     (end,) = await exact.ends([ref])
     assert (end.verdict, end.result, end.freed) == (Verdict.SUCCEEDED, b'"steps"', True)
