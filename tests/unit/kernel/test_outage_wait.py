@@ -9,7 +9,7 @@ from wsaios.kernel.states import State
 
 
 @pytest.mark.parametrize(
-    "submitter, task_s", [(Submitter.DURABLE_FUNCTION, 3600), (Submitter.UNATTENDED_STEP, 60), (Submitter.OTHER, 0)]
+    "submitter, task_s", [(Submitter.DURABLE_FUNCTION, 3600), (Submitter.DEFAULT_STEP, 600), (Submitter.OTHER, 0)]
 )
 def test_a_single_task_waits_only_for_a_model(submitter, task_s):
     assert outage_wait("model/chat", None, submitter) == OutageWait(task_s=task_s)

@@ -28,7 +28,7 @@ class Rule(msgspec.Struct, frozen=True):
         enabled: Whether the alert can fire.
         degrades: Whether the scheduler enters degraded mode, where that is configured, if the alert lasts.
         lanes: The complete rules of the lanes that differ.
-        batches: Whether the rows of batches that make progress count. In a file, giving `above` turns it on.
+        batches: Whether the rows of batches that make progress count.
     """
 
     above: _Threshold
@@ -155,8 +155,6 @@ def alerts_config(path: str, section: object) -> AlertsConfig:
 def _rule(name: str, default: Rule, path: str, table: object) -> Rule:
     given = dict(check_table(path, table, Rule.__struct_fields__))
     lanes = check_table(f"{path}.lanes", given.pop("lanes", {}))
-    if "above" in given:
-        given.setdefault("batches", True)
     rule = convert(path, msgspec.structs.asdict(default) | given, Rule)
     if name == "utilization" and rule.above >= 1:
         raise InvalidInput(f"{path}.above", f"must be a share below 1, such as 0.85, not {rule.above:g}")

@@ -65,17 +65,18 @@ async def test_a_triggered_step_waits_out_an_outage_unless_it_handles_failures_i
 
 @pytest.mark.usefixtures("outage")
 async def test_a_longer_outage_fails_the_step(scheduler, service, monkeypatch):
-    monkeypatch.setattr("wsaios.kernel.providers.outage_wait.STEP_OUTAGE_S", 0.05)
+    monkeypatch.setattr("wsaios.kernel.providers.outage_wait.OUTAGE_TIMEOUT_S", 0.05)
     service.script = lambda _: error(502, "down")
     assert "down" in (await triggered(scheduler, ASK)).failure.message
     assert len(service.requests) > 3
 
 
 @pytest.mark.usefixtures("outage")
-@pytest.mark.parametrize("fields, state", [({}, "failed"), ({"hold": True}, "succeeded")])
-async def test_a_run_from_python_waits_only_with_hold(scheduler, fields, state):
+@pytest.mark.parametrize("fields, state", [({}, "succeeded"), ({"hold": False}, "failed")])
+async def test_a_run_from_python_waits_too_and_says_so(scheduler, caplog, fields, state):
     run = await scheduler.run_workflow(flow(ASK | fields))
     assert (await run.wait(LIMIT_S)).state == state
+    assert caplog.text.count("calls wait for their model's provider") == (state == "succeeded")
 
 
 @pytest.mark.parametrize(

@@ -32,7 +32,7 @@ def test_a_definition_is_a_tenants_only_if_its_key_can_have_sent_it(name, import
 
 
 @pytest.mark.parametrize(
-    "fields", [{}, {"max_cost": 5}, {"unattended": True}, {"lineage": Lineage(("parent",))}, {"by_tenant": True}]
+    "fields", [{}, {"max_cost": 5}, {"fails_fast": True}, {"lineage": Lineage(("parent",))}, {"by_tenant": True}]
 )
 def test_a_run_keeps_its_terms_if_it_has_any(monkeypatch, fields):
     monkeypatch.setattr(RunAccounts, "store", Mock())

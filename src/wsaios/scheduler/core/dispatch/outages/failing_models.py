@@ -38,7 +38,7 @@ class FailingModels:
         self.series.pop(self._table.shards[task.shard].handler, None)
 
     def failed(self, task: Task, report: Ended, failure: Failure, *, waits: bool) -> None:
-        """Record an attempt that did not succeed. `waits` says that its model's `outage_timeout_s` covers it."""
+        """Record an attempt that did not succeed. `waits` says that the task waits for the provider by itself."""
         table = self._table
         shard = table.shards[task.shard]
         is_throttled = report.cause == Cause.RATE_LIMIT and not report.budget_spent
@@ -54,5 +54,5 @@ class FailingModels:
         series.waiting[shard.tenant] = failure
         if table.now_us >= self._quiet_until_us.get((shard.handler, report.cause), 0):
             self._quiet_until_us[shard.handler, report.cause] = table.now_us + _WARN_AGAIN_US
-            event = "calls wait for their model's provider, for up to its outage_timeout_s"
+            event = "calls wait for their model's provider"
             table.warn(event, model=shard.handler, task=encode(task.id), reason=str(failure))
