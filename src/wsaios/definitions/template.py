@@ -19,8 +19,13 @@ _TOKEN: Final = re.compile(r"(\{\{|\}\}|\{[^{}]+\}|[{}])")
 _STEP: Final = re.compile(r"""\.([^.\[\]]+)|\["([^"]*)"\]|\['([^']*)'\]|\[([^\[\]]+)\]""")
 _INDEX: Final = re.compile(r"-?[0-9]{1,9}")
 _INVISIBLE: Final = re.compile(r"[\s\u200b-\u200d\ufeff]*+")
-_IN_BRACES: Final = re.compile(r"\{([^{}]+)\}")
+_IN_BRACES: Final = re.compile(r"\\[A-Za-z]{2,}\*?(?:\{[^{}]*\})+|\{([^{}]+)\}")
 _BRACES: Final = "write {{ and }} for literal braces"
+
+
+def texts_in_braces(text: str) -> list[str]:
+    r"""Return what stands in each innermost pair of braces, unless it follows a LaTeX command such as ``\boxed``."""
+    return [inner for inner in _IN_BRACES.findall(text) if inner]
 
 
 class Template(msgspec.Struct, frozen=True):
@@ -64,7 +69,7 @@ class Template(msgspec.Struct, frozen=True):
     @property
     def in_double_braces(self) -> list[str]:
         """The texts between ``{{`` and ``}}`` that have no further braces, and so may be meant as placeholders."""
-        return [text for literal in self.literals for text in _IN_BRACES.findall(literal)]
+        return [text for literal in self.literals for text in texts_in_braces(literal)]
 
     def warning(self, values: Mapping[str, Any]) -> str:
         """Return a row's `prompt_warning`, if it has no text for any placeholder or null for one; otherwise empty."""

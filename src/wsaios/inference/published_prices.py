@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from wsaios.config.addresses.provider_hosts import cloud_of
-from wsaios.inference.formats.model_rules import plain_name, undated_name
+from wsaios.inference.formats.model_rules import plain_name, rules_of, undated_name
 from wsaios.kernel.costs.prices import PriceList, PricePeriod, Rates
 from wsaios.kernel.costs.usage import USD
 
@@ -110,8 +110,8 @@ def _with_flex_at_half(periods: tuple[PricePeriod, ...]) -> tuple[PricePeriod, .
 
 
 def _halved(rates: Rates) -> Rates:
-    kinds = ("input", "output", "cached_input", "cache_write", "reasoning")
-    return replace(rates, **{kind: getattr(rates, kind) / 2 for kind in kinds})
+    kinds = ("input", "output", "cached_input", "cache_write", "long_cache_write", "reasoning")
+    return replace(rates, **{kind: rate / 2 for kind in kinds if (rate := getattr(rates, kind))})
 
 
 def _periods(info: ModelInfo, variants: list[Any]) -> tuple[PricePeriod, ...]:
@@ -134,7 +134,9 @@ def _periods(info: ModelInfo, variants: list[Any]) -> tuple[PricePeriod, ...]:
     }
     return tuple(
         PricePeriod(
-            _rates(info.get_prices(datetime.combine(day, at, UTC), tiers[tier])),
+            _rates(
+                info.get_prices(datetime.combine(day, at, UTC), tiers[tier]), rules_of(info.id).long_cache_write_factor
+            ),
             0 if day == today else (day - _EPOCH).days,
             ((at.hour * 60 + at.minute) * 60 + at.second) * 1_000_000,
             tier,
@@ -147,7 +149,7 @@ def _utc(at: time, day: date) -> time:
     return datetime.combine(day, at, at.tzinfo or UTC).astimezone(UTC).time()
 
 
-def _rates(prices: ModelPrice) -> tuple[Rates, ...]:
+def _rates(prices: ModelPrice, long_cache_write_factor: float) -> tuple[Rates, ...]:
     """Return the rates for each length of input; none for a model that is billed by something other than tokens."""
     given = {key: value for key, value in vars(prices).items() if value is not None and not key.startswith("_")}
     if given and "input_mtok" not in given:
@@ -167,7 +169,7 @@ def _rates(prices: ModelPrice) -> tuple[Rates, ...]:
                 reasoning=rate.get("output_reasoning_mtok", output_rate),
                 requests=rate.get("requests_kcount", 0.0) * 1000,
                 above_tokens=start,
-                long_cache_write=rate.get("cache_write_1h_mtok"),
+                long_cache_write=rate.get("cache_write_1h_mtok", input_rate * long_cache_write_factor or None),
             )
         )
     return tuple(all_rates)

@@ -44,11 +44,11 @@ def test_an_invalid_table_is_refused_with_its_key(tmp_path, text, error):
     "rule, table",
     [
         ("", ""),
-        ("latency.above = 500", "[alerts.latency]"),
-        ("latency = { above = 500, batches = false }", ""),
-        ("latency = { batches = false, lanes.gpu.above = 9 }", "[alerts.latency.lanes.gpu]"),
-        ("queue_length = { above = 9, degrades = false }", ""),
-        ("utilization = { above = 0.5, degrades = true }", "[alerts.utilization]"),
+        ("latency.above = 500", ""),
+        ("latency = { above = 500, batches = true }", "[alerts.latency]"),
+        ("latency.lanes.gpu.batches = true", "[alerts.latency.lanes.gpu]"),
+        ("queue_length = { batches = true, degrades = false }", ""),
+        ("utilization = { batches = true, degrades = true }", "[alerts.utilization]"),
     ],
 )
 def test_a_warning_names_each_rule_by_which_a_batch_brings_in_the_fallback(tmp_path, rule, table):

@@ -21,6 +21,8 @@ class Price(msgspec.Struct, frozen=True):
         cached_input: For input that is read from the provider's prompt cache. By default `input`.
         cache_write: For input that is written to that cache. By default `input`, or a quarter more for GPT-5.6 and
             later, which always charge that.
+        long_cache_write: For input that is written there for an hour or longer. By default twice `input` for Claude,
+            2.5 times `input` for GPT-5.6 and later, and otherwise `cache_write`.
         reasoning: For the model's thinking. By default `output`.
         currency: A code such as ``USD``. All prices must be in one currency.
     """
@@ -31,6 +33,7 @@ class Price(msgspec.Struct, frozen=True):
     cache_write: _PerMillion | None = None
     reasoning: _PerMillion | None = None
     currency: Annotated[str, msgspec.Meta(pattern=r"^[A-Z]{3}\Z")] | None = None
+    long_cache_write: _PerMillion | None = None
 
     @property
     def free(self) -> bool:
@@ -45,6 +48,7 @@ class Price(msgspec.Struct, frozen=True):
             self.input if self.cached_input is None else self.cached_input,
             self.input if self.cache_write is None else self.cache_write,
             self.output if self.reasoning is None else self.reasoning,
+            long_cache_write=self.long_cache_write,
         )
         return PriceList((PricePeriod((rates,)),), self.currency)
 

@@ -33,6 +33,7 @@ class Rules(NamedTuple):
         takes_n: Whether it takes ``n=1``.
         ignores: The parameters that it accepts, but that have no effect.
         breakpoints: Whether its prompt cache finds shared text only at a marker, and charges for each write.
+        long_cache_write_factor: What a write with the longer lifetime costs, in input tokens; 0 if it has none.
         cache_tokens: The shortest start of a prompt that it caches.
         cache_control: Whether that marker is Anthropic's ``cache_control``, and not OpenAI's breakpoint.
     """
@@ -45,6 +46,7 @@ class Rules(NamedTuple):
     takes_n: bool = True
     ignores: frozenset[str] = frozenset()
     breakpoints: bool = False
+    long_cache_write_factor: float = 0.0
     cache_tokens: int = 1024
     cache_control: bool = False
 
@@ -54,7 +56,7 @@ _GPT_4: Final = Rules("openai")
 _GPT_5: Final = Rules("openai", "max_completion_tokens", reasons=True, without_reasoning=SAMPLING)
 _GPT_5_1: Final = _GPT_5._replace(reasons=False, optional_reasoning=True)
 _GPT_5_4: Final = _GPT_5_1._replace(without_reasoning=SAMPLING | {"tools"})
-_GPT_6: Final = _GPT_5_4._replace(reasons=True, takes_n=False, breakpoints=True)
+_GPT_6: Final = _GPT_5_4._replace(reasons=True, takes_n=False, breakpoints=True, long_cache_write_factor=2.5)
 _GPT_6_2: Final = _GPT_6._replace(optional_reasoning=False)
 _GEMINI_2: Final = Rules("gemini", cache_tokens=4096)
 _GEMINI_3: Final = _GEMINI_2._replace(reasons=True)
@@ -73,7 +75,7 @@ RULES: Final = {
     "gemini-4": _GEMINI_3_5,
     "gemini": _GEMINI_3,
     **dict.fromkeys(("gemini-3.1-flash-lite", "gemini-2.5-flash-lite", "gemini-2.0", "gemini-1.5"), _GEMINI_2),
-    "claude": Rules(breakpoints=True, cache_control=True),
+    "claude": Rules(breakpoints=True, cache_control=True, long_cache_write_factor=2.0),
 }
 """By the start of a model's name, up to a hyphen. The longest start applies."""
 _VENDOR: Final = re.compile(r"^(?:.*/)?(?:ft:|(?:[a-z-]+\.)?(?:openai|anthropic)\.)?")

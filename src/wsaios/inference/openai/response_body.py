@@ -15,7 +15,7 @@ from wsaios.inference.openai.errors import (
     ConnectionDropped,
 )
 from wsaios.inference.openai.pdf_parts import with_way_round
-from wsaios.kernel.codec.foreign_json import decode_foreign
+from wsaios.kernel.codec.foreign_json import decode_response
 from wsaios.kernel.ports.model import UnusableAnswer
 
 _decode_object: Final = msgspec.json.Decoder(dict[str, Any]).decode
@@ -158,6 +158,6 @@ def _api_error(server: Server, response: aiohttp.ClientResponse, document: objec
 def _decode(data: bytes) -> Any:
     """Return the JSON value in `data`, or else its text."""
     try:
-        return decode_foreign(data)
+        return decode_response(data)
     except msgspec.MsgspecError:
         return data.decode(errors="replace")

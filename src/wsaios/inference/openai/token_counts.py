@@ -22,7 +22,8 @@ _PART_KINDS: Final = {
     "cache_write_tokens": "stored",
     "cache_creation_input_tokens": "stored",
     "cache_creation_tokens": "stored",
-    "ephemeral_1h_input_tokens": "stored_for_an_hour",
+    "ephemeral_1h_input_tokens": "stored_for_long",
+    "ttl_12h_tokens": "stored_for_long",
     "reasoning_tokens": "reasoning",
 }
 """The kind of count that each name stands for, in ``usage`` or in one of its `_DETAILS`."""
@@ -71,14 +72,13 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
         # xAI and Gemini bill reasoning as output, but leave it out of the output count.
         written = (written or 0) + unlisted
         reasoning = reasoning or unlisted
-    for_an_hour = by_kind.get("stored_for_an_hour", 0)
     counts = read, written, cached, stored, reasoning
     return ModelOutput(
         value,
         finish_reason,
         *counts,
         service_tier=tier,
-        long_cache_write_tokens=for_an_hour,
+        long_cache_write_tokens=by_kind.get("stored_for_long", 0),
         stated_cost_usd=cost,
         by_model=_by_model(usage[BY_MODEL]) if BY_MODEL in usage else (),
     )
@@ -116,6 +116,8 @@ def _vertex_tier(usage: dict[str, Any]) -> str:
 def _counts_by_kind(usage: dict[str, Any]) -> dict[str, int]:
     """Return the counts that are present. Some providers send one under several names, and then the largest holds."""
     details = [(part, _PART_KINDS) for name, part in usage.items() if name in _DETAILS and isinstance(part, dict)]
+    by_lifetime = (part.get("cache_write_tokens_details") for part, _ in tuple(details))
+    details += [(part, _PART_KINDS) for part in by_lifetime if isinstance(part, dict)]
     counts: dict[str, int] = {}
     for section, kinds in [(usage, _KINDS), *details]:
         for name, count in section.items():

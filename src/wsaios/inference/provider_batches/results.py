@@ -17,7 +17,7 @@ from wsaios.inference.provider_batches.queue_quota import is_queue_full, stated_
 from wsaios.inference.provider_batches.rows import AnswerReader, Outcome, SentRow, SentRows, attempt_of
 from wsaios.inference.serving.cache_owners import CacheOwner
 from wsaios.kernel.batches.batch_definition import Stop
-from wsaios.kernel.codec.foreign_json import decode_foreign
+from wsaios.kernel.codec.foreign_json import decode_response
 from wsaios.kernel.costs.prices import BATCH_TIER
 from wsaios.kernel.costs.usage import Charge
 from wsaios.kernel.ids import encode
@@ -27,7 +27,7 @@ from wsaios.kernel.providers.provider_batch import Job
 
 _COMMIT_ROWS: Final = 500
 _COMMIT_BYTES: Final = 4 << 20
-_decode: Final = partial(decode_foreign, kind=dict[str, Any])
+_decode: Final = partial(decode_response, kind=dict[str, Any])
 Commit = Callable[[int, list[Report]], Awaitable[None]]
 """Commits reports, together with the number of outcomes so far."""
 

@@ -31,10 +31,14 @@ def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     names = [endpoint.model or known_as for endpoint in model.endpoints] or [known_as]
     if model.family:
         names = [model.family]
-    charges_more = model.backend == OPENAI and any(rules_of(known).breakpoints for known in names)
-    if price is None or price.cache_write is not None or not charges_more:
-        return price
-    return replace(price, cache_write=price.input * _CACHE_WRITE_FACTOR)
+    if price is None:
+        return None
+    rules = [rules_of(known) for known in names]
+    if price.cache_write is None and model.backend == OPENAI and any(rule.breakpoints for rule in rules):
+        price = replace(price, cache_write=price.input * _CACHE_WRITE_FACTOR)
+    if price.long_cache_write is None and (factor := max(rule.long_cache_write_factor for rule in rules)):
+        price = replace(price, long_cache_write=price.input * factor)
+    return price
 
 
 def provider_price(endpoints: Sequence[EndpointConfig], family: str | None) -> PriceList | None:

@@ -20,7 +20,7 @@ class Rates(msgspec.Struct, frozen=True, array_like=True):
 
     Attributes:
         above_tokens: The rates apply to all tokens of a request whose input is longer than this.
-        long_cache_write: For a cache entry that is kept for an hour; None if that costs no more than `cache_write`.
+        long_cache_write: For a cache entry that is kept for an hour or longer; None if that costs `cache_write`.
     """
 
     input: float

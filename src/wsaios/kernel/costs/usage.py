@@ -178,7 +178,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
         handler: That of the model which got the request. It is not the task's handler if a fallback answered.
         counted: False if the tokens are unknown.
         service_tier: Selects other prices than the standard ones, if the model has any under this name.
-        long_cache_write_tokens: How many of the cache writes are kept for an hour.
+        long_cache_write_tokens: How many of the cache writes are kept for longer: an hour, or OpenAI's 12 hours.
         stated_nanodollars: What the server says that the request costs, if it does.
         published_nanodollars: Its cost at the published price of the model that the answer names, if that has another
             price than the one that the scheduler knows.

@@ -73,7 +73,7 @@ class ModelOutput(msgspec.Struct, frozen=True):
         logprobs: The log probabilities in the OpenAI format, if they were asked for.
         refusal: The model's own words, if it declined to answer.
         service_tier: The tier that served the request, if the provider says.
-        long_cache_write_tokens: How many of the cache writes are kept for an hour, which costs more.
+        long_cache_write_tokens: How many of the cache writes are kept for an hour or longer, which costs more.
         prompt_cut: Whether the server seems to have read only a part of the prompt.
         origin: Which endpoint and model version answered, and whether a cache has the answer. WSAIOS sets it.
         stated_cost_usd: What the server says that the request costs, in US dollars; None if it does not say.

@@ -9,21 +9,35 @@ _OPENING: Final = frozenset({"(", "[", "{"})
 _CLOSING: Final = frozenset({")", "]", "}"})
 _PRODUCT: Final = frozenset({"*", "/", "%"})
 _INTEGER_FUNCTIONS: Final = frozenset({"size", "int"})
+_REMAINDER_OF_PAIR: Final = ".map(pair, pair[0] - pair[1] * double(int(pair[0] / pair[1])))[0]"
 
 
 def real_forms(source: str) -> tuple[str, str]:
     """Return the expression for a context whose numbers are all doubles, and for one that has its integers."""
     tokens = tokens_of(source)
-    return _with_doubles(tokens, _integers(tokens)), _with_doubles(tokens, _divided(tokens))
+    all_real = _with_real_remainders(tokens, _with_doubles(tokens, _integers(tokens)))
+    return " ".join(all_real), " ".join(_with_doubles(tokens, _divided(tokens)))
 
 
-def _with_doubles(tokens: list[Token], spans: list[range]) -> str:
-    """Return the source in which each of these spans of tokens is converted to a double."""
+def _with_doubles(tokens: list[Token], spans: list[range]) -> list[str]:
+    """Return the tokens' texts, with each of these spans converted to a double."""
     texts = [text for _, text, _ in tokens]
     for span in spans:
         texts[span[0]] = "double(" + texts[span[0]]
         texts[span[-1]] += ")"
-    return " ".join(texts)
+    return texts
+
+
+def _with_real_remainders(tokens: list[Token], texts: list[str]) -> list[str]:
+    """Spell out each ``%`` in the tokens' texts, since CEL has it only for integers."""
+    partner = partners(tokens)
+    for index, (_, text, _) in enumerate(tokens):
+        if text == "%":
+            start = _start_of_product(tokens, partner, index)
+            texts[start] = "[[" + texts[start]
+            texts[index] = ","
+            texts[_end_of_operand(tokens, partner, index + 1) - 1] += "]]" + _REMAINDER_OF_PAIR
+    return texts
 
 
 def _integers(tokens: list[Token]) -> list[range]:

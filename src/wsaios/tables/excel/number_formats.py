@@ -6,6 +6,7 @@ import unicodedata
 from collections.abc import Callable, Iterator, Sequence
 from decimal import Decimal
 from functools import lru_cache
+from itertools import pairwise, zip_longest
 from typing import Final, NamedTuple
 
 _MAX_CODE_CHARS: Final = 255
@@ -30,12 +31,19 @@ _WITHOUT_SIGNS: Final = str.maketrans("", "", "-()")
 
 
 class _Section(NamedTuple):
-    """How some numbers are shown: times ten to the `exponent`, with at least `width` digits, between two texts."""
+    """How some numbers are shown: times ten to the `exponent`, with at least `width` digits, between two texts.
+
+    Attributes:
+        separators: The text before each digit, from the last digit to the first, as in a tax number.
+        has_sign: It marks a negative number with a minus or with parentheses.
+    """
 
     prefix: str = ""
     suffix: str = ""
     exponent: int = 0
     width: int = 0
+    separators: tuple[str, ...] = ()
+    has_sign: bool = False
 
 
 _PLAIN: Final = _Section()
@@ -54,7 +62,10 @@ class NumberFormat:
                 self._conditional.append((_COMPARISONS[condition["comparison"]], float(condition["limit"]), section))
             else:
                 sections.append(section)
+        self._minus = "-"
         if not self._conditional:  # the sections are for positive numbers, negative numbers and zero
+            if len(sections) > 1 and _says_negative(*sections[:2]):
+                self._minus = ""
             self._conditional = list(zip((operator.lt, operator.eq), (0, 0), sections[1:], strict=False))
         self._default = sections[0] if sections else _PLAIN
 
@@ -70,16 +81,19 @@ class NumberFormat:
             if compare(number, limit):
                 section = other
                 break
-        prefix, suffix, exponent, width = section
+        prefix, suffix, exponent, width, separators, _ = section
         size = abs(number)
         is_whole = type(size) is int and not exponent
-        if not (prefix or suffix or (is_whole and len(str(size)) < width)):
+        if not (prefix or suffix or (is_whole and (separators or len(str(size)) < width))):
             return None
         # Excel keeps 15 digits, and so hides the errors of binary fractions.
         digits = str(size).zfill(width) if is_whole else f"{size * 10.0**exponent:.15g}"
         if "e" in digits:
             digits = f"{Decimal(digits):f}"
-        return f"{'-' if number < 0 else ''}{prefix}{digits}{suffix}"
+        if is_whole and separators:
+            places = zip_longest(separators[: len(digits)], reversed(digits), fillvalue="")
+            digits = "".join(reversed([before + digit for before, digit in places]))
+        return f"{self._minus if number < 0 else ''}{prefix}{digits}{suffix}"
 
 
 class FormattedNumber(NamedTuple):
@@ -118,8 +132,11 @@ def _section(tokens: Sequence[re.Match[str]], *, is_first: bool) -> _Section:
     prefix = _literal(tokens[: places[0]])
     suffix = _literal(tokens[places[-1] + 1 :])
     inside = _literal(tokens[places[0] : places[-1]])
-    if "." in inside or _has_unit(inside):  # text between the digits changes their value, as in 0"."0,"万"
+    is_whole = _DIGITS.issuperset(filter(None, codes[places[0] : places[-1]])) and "," not in codes
+    if _has_unit(inside) or ("." in inside and not is_whole):  # that changes the digits' value, as in 0"."0,"万"
         return _PLAIN
+    separators = [_literal(tokens[start:end]) for start, end in pairwise(places)] if "." in inside else []
+    marks = prefix + suffix + "".join(codes)
     if not is_first:  # these mark a negative number or zero
         prefix = prefix.translate(_WITHOUT_SIGNS)
         suffix = suffix.translate(_WITHOUT_SIGNS)
@@ -130,7 +147,15 @@ def _section(tokens: Sequence[re.Match[str]], *, is_first: bool) -> _Section:
     thousands = len(after_digits) - len(after_digits.lstrip(",")) if suffix else 0
     padded = _PADDED.fullmatch("".join(codes).replace("%", ""))
     width = len(re.findall("[0#]", padded[1])) if padded else 0
-    return _Section(prefix, suffix, 2 * codes.count("%") - 3 * thousands, width if width > 1 else 0)
+    exponent = 2 * codes.count("%") - 3 * thousands
+    has_sign = bool(prefix or suffix) and ("-" in marks or "(" in marks)
+    return _Section(prefix, suffix, exponent, width if width > 1 else 0, tuple(reversed(separators)), has_sign)
+
+
+def _says_negative(positive: _Section, negative: _Section) -> bool:
+    """Return whether a word or a symbol, such as Cr or ▲, stands in place of the minus sign."""
+    texts = [(section.prefix.strip(_SPACES), section.suffix.strip(_SPACES)) for section in (positive, negative)]
+    return not negative.has_sign and any(texts[1]) and texts[0] != texts[1]
 
 
 def _literal(tokens: Sequence[re.Match[str]]) -> str:

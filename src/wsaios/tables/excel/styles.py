@@ -12,6 +12,7 @@ from openpyxl.xml.constants import ARC_STYLE
 
 from wsaios.tables.excel.number_formats import NumberFormat, meaningful_format
 
+_ACCOUNTING_ID: Final = 44
 _LOCAL_DATE_IDS: Final = frozenset({*range(27, 37), *range(50, 59)})
 """The built-in Chinese, Japanese and Korean formats for dates and times, which openpyxl takes for numbers.
 
@@ -30,7 +31,7 @@ def has_meaningful_styles(archive: zipfile.ZipFile) -> bool:
     for custom in styles.iterfind("{*}numFmts/{*}numFmt"):
         codes[int(custom.get("numFmtId", 0))] = custom.get("formatCode", "")
     used = {int(style.get("numFmtId", 0)) for style in styles.iterfind("{*}cellXfs/{*}xf")}
-    return any(number in _LOCAL_DATE_IDS or meaningful_format(codes.get(number, "")) for number in used)
+    return any(number in _LOCAL_DATE_IDS or meaningful_format(_mended(codes.get(number, ""))) for number in used)
 
 
 class SheetStyles:
@@ -61,7 +62,7 @@ class SheetStyles:
                 try:
                     format_id = cells[index].style_array.numFmtId
                     if format_id not in by_id:
-                        by_id[format_id] = meaningful_format(cells[index].number_format or "")
+                        by_id[format_id] = meaningful_format(_mended(cells[index].number_format or ""))
                 except IndexError:  # its style is missing
                     continue
                 if (number_format := by_id[format_id]) is not None:
@@ -73,3 +74,8 @@ class SheetStyles:
             if formats:
                 self.formats[line] = shared.setdefault(formats, formats)
             yield values
+
+
+def _mended(code: str) -> str:
+    """Return a format's code. openpyxl's copy of the built-in accounting format lacks its semicolons."""
+    return code.replace(")_(", ");_(") if code == BUILTIN_FORMATS[_ACCOUNTING_ID] else code

@@ -304,6 +304,13 @@ def test_other_braces_and_those_of_a_filled_column_are_sent_as_text(provider, ca
     assert capfd.readouterr().err == ""
 
 
+def test_the_braces_of_a_latex_command_are_text(provider):
+    wsaios.map(
+        SURVEY[:1], model="chat", prompt=r"{person} \frac{{1}}{{dislike}}", system=r"\boxed{dislike}", quiet=True
+    )
+    assert provider.prompts == [r"a \frac{1}{dislike}"]
+
+
 def test_a_comparison_checks_the_braces_of_every_prompt(provider):
     options = {"model": "chat", "prompt": ["{person}", "{person} {{dislike}}"], "quiet": True}
     with pytest.raises(InvalidInput, match="literal_braces"):

@@ -80,6 +80,17 @@ async def test_claude_costs_more_in_fast_mode_and_with_a_cache_of_one_hour(charg
     assert await charged(provider, info, arguments, reply) == expected
 
 
+@pytest.mark.parametrize("lifetime, factor", [("ttl_12h_tokens", 2.5), ("ttl_30m_tokens", 1.25)])
+async def test_openai_charges_more_for_a_cache_of_twelve_hours(charged, lifetime, factor):
+    provider = next(provider for provider in providers if provider.id == "openai")
+    info = provider.find_model("gpt-6-luna")
+    details = {"cache_write_tokens": 4000, "cache_write_tokens_details": {lifetime: 4000}}
+    usage = {"input_tokens": 4000, "output_tokens": 0, "input_tokens_details": details}
+    reply = Reply(200, {"status": "completed", "output": [], "usage": usage})
+    arguments = {"url": "/v1/responses", "body": {"input": "hi"}}
+    assert await charged(provider, info, arguments, reply) == bill(provider, info, {}, input_tokens=int(4000 * factor))
+
+
 async def test_the_turns_before_a_fallback_cost_the_asked_models_published_price(charged):
     provider, info = model_with("anthropic", {"speed": "fast"})
     turn = {"input_tokens": 1000, "output_tokens": 0}

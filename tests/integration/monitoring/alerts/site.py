@@ -18,7 +18,7 @@ slots = 1
 interval_s = 0.01
 clear_s = 0
 watch_s = 0
-queue_length = { above = 2, for_s = 0 }
+queue_length = { above = 2, batches = true, for_s = 0 }
 utilization.enabled = false
 latency.enabled = false
 """

@@ -64,14 +64,16 @@ async def test_a_standby_lists_the_leaders_alerts_and_raises_none(site, postgres
 
 
 async def test_a_lane_in_which_nothing_starts_has_a_latency(site):
-    scheduler = await site.open(QUICK.replace("latency.enabled = false", "latency = { above = 30, for_s = 0 }"))
+    scheduler = await site.open(
+        QUICK.replace("latency.enabled = false", "latency = { above = 30, batches = true, for_s = 0 }")
+    )
     await scheduler.submit_many("block", [{}] * 2)
     (alert,) = (await alerts_when(scheduler, lambda found: found.active)).active
     assert (alert.name, alert.subject) == ("latency", "lane:narrow")
 
 
 async def test_a_batch_alerts_only_once_it_has_stalled(site):
-    config = QUICK.replace("above = 2,", "above = 2, batches = false,")
+    config = QUICK.replace(" batches = true,", "")
     scheduler = await site.open(f"{config}stall_s = 3600\n")
     await site.overload(scheduler)
     monitor = scheduler._monitor
@@ -92,7 +94,7 @@ async def test_paused_work_does_not_count(site):
 
 
 async def test_the_default_threshold_counts_tasks_that_are_only_in_the_ledger(site):
-    scheduler = await site.open(QUICK.replace("above = 2, ", "batches = true, "))
+    scheduler = await site.open(QUICK.replace("above = 2, ", ""))
     await scheduler.submit_many("block", [{}] * 5002)
     (alert,) = (await alerts_when(scheduler, lambda found: found.active)).active
     assert alert.value in {5001, 5002}
@@ -158,7 +160,7 @@ async def test_alerts_are_turned_on_and_off_while_running(site):
     scheduler = await site.open("[lanes.narrow]\nslots = 1")
     await site.overload(scheduler)
     assert scheduler._monitor._task is None
-    on = {"interval_s": 0.01, "queue_length": {"above": 2, "for_s": 0}}
+    on = {"interval_s": 0.01, "queue_length": {"above": 2, "batches": True, "for_s": 0}}
     scheduler._monitor.configure(alerts_config("alerts", on))
     await alerts_when(scheduler, lambda found: found.active)
     with pytest.raises(InvalidInput, match=r"alerts\.scale\.narrow"):

@@ -14,7 +14,7 @@ from tests.integration.monitoring.alerts.site import DEGRADE
 from tests.polling import eventually
 
 ROWS = 6
-ONLY_NARROW = DEGRADE.replace("above = 2", "above = 2, batches = false, lanes.narrow.batches = true")
+ONLY_NARROW = DEGRADE.replace("batches = true", "lanes.narrow.batches = true")
 """Only the batch with which the test overloads that lane starts degraded mode."""
 
 

@@ -54,7 +54,7 @@ def celery(tmp_path_factory):
 
 @pytest.mark.parametrize("batches, name", [("true", "queue_length"), ("false", "backlog")])
 async def test_a_process_pool_grows_and_its_surplus_workers_exit(site, batches, name):
-    scheduler = site.make(PROCESSES.replace("above = 2,", f"above = 2, batches = {batches},"))
+    scheduler = site.make(PROCESSES.replace("batches = true", f"batches = {batches}"))
     scheduler.add_handler("wait", wait_for_file, lane="process")
     await scheduler.start()
     batch = await scheduler.submit_many("wait", [{"folder": str(site.folder)}] * 6)

@@ -64,7 +64,7 @@ def test_promtool_accepts_the_metrics_and_rules_and_every_panel_has_data(tmp_pat
         worker = cluster.worker("--slots", 3, "--metrics-port", 0)
         with (tmp_path / "wsaios.toml").open("a") as config:
             config.write('\n[models.never-called]\nbase_url = "http://127.0.0.1:1/v1"\n')
-            config.write("[alerts.utilization]\nabove = 0\nfor_s = 0\n")
+            config.write("[alerts.utilization]\nabove = 0\nbatches = true\nfor_s = 0\n")
             config.write("[access.quotas.small]\ncost = 1e-9\n")
         server = cluster.enter_context(Served(tmp_path, "--handler", PAID, "--handler", "asyncio:sleep"))
         http = cluster.enter_context(prometheus(tmp_path / "prometheus", server.url.removeprefix("http://")))

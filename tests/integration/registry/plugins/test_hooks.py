@@ -109,7 +109,7 @@ async def test_a_python_script_runs_with_the_schedulers_interpreter(enable):
 
 
 async def test_a_script_receives_alerts(enable):
-    settings = "[alerts]\ninterval_s = 0.1\n[alerts.queue_length]\nabove = 1\nfor_s = 0\n"
+    settings = "[alerts]\ninterval_s = 0.1\n[alerts.queue_length]\nabove = 1\nbatches = true\nfor_s = 0\n"
     folder = enable(recording("alert.firing"), settings=settings)
     async with scheduler_in(folder) as scheduler:
         await scheduler.drain()

@@ -73,10 +73,10 @@ async def test_a_longer_outage_fails_the_step(scheduler, service, monkeypatch):
 
 @pytest.mark.usefixtures("outage")
 @pytest.mark.parametrize("fields, state", [({}, "succeeded"), ({"hold": False}, "failed")])
-async def test_a_run_from_python_waits_too_and_says_so(scheduler, caplog, fields, state):
+async def test_a_run_from_python_waits_too_and_says_so(scheduler, capfd, fields, state):
     run = await scheduler.run_workflow(flow(ASK | fields))
     assert (await run.wait(LIMIT_S)).state == state
-    assert caplog.text.count("calls wait for their model's provider") == (state == "succeeded")
+    assert capfd.readouterr().err.count("calls wait for their model's provider") == (state == "succeeded")
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ health = {{ check = "tcp", interval_s = 0.5 }}
 interval_s = 0.2
 clear_s = 0
 watch_s = 0
-queue_length = {{ lanes.narrow.above = 2, for_s = 0 }}
+queue_length = {{ lanes.narrow.above = 2, lanes.narrow.batches = true, for_s = 0 }}
 utilization.enabled = false
 latency.enabled = false
 

@@ -1,5 +1,7 @@
 """A function's digest changes with what it computes, and not with what it has counted or cached."""
 
+import sys
+
 import pytest
 
 from wsaios.engines.invoke.code.code_digest import code_digest
@@ -111,3 +113,22 @@ def test_data_that_the_function_writes_to_does_not_count():
     before = code_digest(handler)
     handler(3)
     assert code_digest(handler) == before
+
+
+needs_3_15 = pytest.mark.skipif(sys.version_info < (3, 15), reason="new in Python 3.15")
+
+
+@pytest.mark.parametrize(
+    "kind", ["MappingProxyType", "ChainMap", "UserDict", pytest.param("frozendict", marks=needs_3_15)]
+)
+def test_every_standard_mapping_counts_by_its_content(kind):
+    imports = "from collections import ChainMap, UserDict\nfrom types import MappingProxyType\n"
+    source = imports + f"RATES = {kind}(dict(vat=7))\ndef handler(): return RATES['vat']"
+    assert code_digest(handler_of(source)) != code_digest(handler_of(source.replace("7", "19")))
+
+
+@needs_3_15
+def test_a_lazy_import_counts_as_its_value():
+    body = "\ndef handler(): return pi"
+    eager = code_digest(handler_of("from math import pi" + body))
+    assert code_digest(handler_of("lazy from math import pi" + body)) == eager

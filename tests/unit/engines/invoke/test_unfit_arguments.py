@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from pydantic import BaseModel, ConfigDict, model_validator
 
-from wsaios.engines.invoke.signatures.annotations import Conversion
+from wsaios.engines.invoke.signatures.annotations import Conversion, conversion_of
 from wsaios.engines.invoke.warned import WARNED
 
 PRIVATE = "account5550123"
@@ -65,7 +65,7 @@ def nothing_logged_yet():
     ],
 )
 def test_the_fields_are_logged_once_and_without_values(caplog, annotation, value, details):
-    convert = Conversion({"email": annotation}, batched=False)
+    convert = Conversion(lambda: {"email": annotation}, batched=False)
 
     for _ in range(2):
         assert convert({"email": value}, calling="reply") == {"email": value}
@@ -86,6 +86,18 @@ def test_the_fields_are_logged_once_and_without_values(caplog, annotation, value
     ],
 )
 def test_nothing_is_logged_unless_a_handler_gets_json_in_place_of_a_model(caplog, annotation, value, calling):
-    Conversion({"email": annotation}, batched=False)({"email": value}, calling=calling)
+    Conversion(lambda: {"email": annotation}, batched=False)({"email": value}, calling=calling)
 
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize("first_line", ["", "from __future__ import annotations"])
+@pytest.mark.parametrize("annotation", ["Order", "Order | None", "list[Order]"])
+def test_a_class_may_be_defined_below_its_handler(first_line, annotation):
+    names = {}
+    exec(f"{first_line}\ndef ship(order: {annotation}): pass", names)  # noqa: S102
+    batched = annotation.startswith("list")
+    convert = conversion_of(names["ship"], None, batched=batched)
+    names["Order"] = msgspec.defstruct("Order", ["number"])
+    order = convert({"number": 17}) if batched else convert({"order": {"number": 17}})["order"]
+    assert order == names["Order"](17)

@@ -2,11 +2,12 @@
 
 import json
 import random
+import sys
 
 import msgspec
 import pytest
 
-from wsaios.kernel.codec.foreign_json import SplitPairs, decode_foreign
+from wsaios.kernel.codec.foreign_json import SplitPairs, decode_foreign, decode_response
 
 
 @pytest.mark.parametrize(
@@ -51,3 +52,9 @@ def test_a_text_that_is_split_anywhere_arrives_whole_in_each_choice():
                 "text"
             ]
         assert received == texts
+
+
+def test_a_response_may_have_the_numbers_that_only_python_writes():
+    text = 'NaN "-Infinity" \\'
+    data = json.dumps([text, float("-inf"), float("inf"), float("nan"), "\ud83d"]).encode()
+    assert decode_response(data) == [text, -sys.float_info.max, sys.float_info.max, None, "\ufffd"]

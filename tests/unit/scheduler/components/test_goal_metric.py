@@ -35,7 +35,10 @@ def value_of(metric):
         ("result['a/b'] / 2", 3.5),
         ("[1, 3][1] / 2 + 1", 2.5),
         ("[3, 0][0] / 2 + size([1]) + 1", 3.5),
-        # These need integers.
+        ("result.right % 2 + result.right / result.total", 1.75),
+        ("result.right / result.total - -7 % 4 % size([1, 2])", 1.75),
+        ("result.right / 2 % 1", 0.5),
+        ("result.right % result.zero / 2", None),
         ("0.25 in [result.right % 2 / result.total] ? 1 : 0", 1),
         ("result.right % 2 / 4 in [0.25] ? 1 : 0", 1),
         ("result.right % 2 / result.total", 0.25),

@@ -1,15 +1,11 @@
 """Refuse what looks like a placeholder but is plain text: a column in double braces, or in the system message."""
 
-import re
 from collections.abc import Callable, Iterable
-from typing import Final
 
-from wsaios.definitions.template import Template
+from wsaios.definitions.template import Template, texts_in_braces
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
 from wsaios.tables.formats.header import folded
-
-_IN_BRACES: Final = re.compile(r"\{([^{}]+)\}")
 
 
 def check_braces(
@@ -27,7 +23,7 @@ def check_braces(
     prompt gets in another way than by a placeholder. The two fields are what the error calls the texts.
     """
     in_prompt = [] if template is None else template.in_double_braces
-    in_system = _IN_BRACES.findall(system) if isinstance(system, str) else []
+    in_system = texts_in_braces(system) if isinstance(system, str) else []
     if not in_prompt and not in_system:
         return
     unfilled = set(map(folded, columns()))
@@ -44,7 +40,7 @@ def check_braces(
 def check_argument_braces(argument: str, columns: Iterable[str], filled: Iterable[str], field: str) -> None:
     """Raise `InvalidInput` for a column in braces in a workflow step's argument, where only expressions are filled."""
     unfilled = set(map(folded, columns)).difference(map(folded, filled))
-    for text in _IN_BRACES.findall(argument):
+    for text in texts_in_braces(argument):
         if _names_one_of(text, unfilled):
             name = text.strip()
             expression = f"item.{name}" if name.isascii() and name.isidentifier() else f"item[{name!r}]"

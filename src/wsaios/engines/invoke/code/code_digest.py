@@ -1,11 +1,14 @@
 """A digest of what a function computes, which also works for functions that have no file, as in a notebook."""
 
+import builtins
 import dis
 import functools
 import hashlib
 import inspect
 import sys
+import types
 from argparse import Namespace
+from collections import ChainMap, UserDict
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import date, time, timedelta
@@ -14,7 +17,7 @@ from enum import Enum
 from itertools import pairwise
 from pathlib import Path, PurePath
 from re import Pattern
-from types import BuiltinMethodType, CodeType, FunctionType, SimpleNamespace
+from types import BuiltinMethodType, CodeType, FunctionType, MappingProxyType, SimpleNamespace
 from typing import Any, Final
 from uuid import UUID
 
@@ -38,7 +41,9 @@ _SCALARS: Final = (
     UUID,
     range,
 )
-_CONTAINERS: Final = (list, dict, set)
+_MAPPINGS: Final = (dict, MappingProxyType, ChainMap, UserDict, getattr(builtins, "frozendict", dict))
+_CONTAINERS: Final = (list, set, *_MAPPINGS)
+_LAZY_IMPORT: Final = getattr(types, "LazyImportType", ())
 _REBINDS: Final = frozenset({"STORE_GLOBAL", "STORE_DEREF", "STORE_ATTR"})
 _ITEM_WRITES: Final = frozenset({"STORE_SUBSCR", "DELETE_SUBSCR"})
 _MUTATORS: Final = frozenset(
@@ -102,7 +107,7 @@ class _Walk:
         if len(value) > MAX_ITEMS or depth >= _MAX_DEPTH or (isinstance(value, _CONTAINERS) and id(value) in self.seen):
             return
         self.seen.add(id(value))
-        items = [part for pair in list(value.items()) for part in pair] if isinstance(value, dict) else list(value)
+        items = [part for pair in list(value.items()) for part in pair] if isinstance(value, _MAPPINGS) else list(value)
         for item in sorted(items, key=repr) if isinstance(value, set | frozenset) else items:
             self.visit(item, depth + 1)
 
@@ -169,11 +174,20 @@ class _Walk:
             self._mutated.update(step.argval for step in names if _start(step) == start)
 
     def _named(self, values: dict[str, Any], depth: int) -> None:
-        for name, value in list(values.items()):
+        for name, bound in list(values.items()):
+            value = _imported(bound)
             is_written = name in self._mutated and (isinstance(value, _CONTAINERS) or is_data(value))
             if name not in self._rebound and not is_written:
                 self.parts.append(name)
                 self.visit(value, depth)
+
+
+def _imported(value: Any) -> Any:
+    """Return what a lazy import stands for, so that the digest is the same before and after its first use."""
+    if isinstance(value, _LAZY_IMPORT):
+        with suppress(ImportError):  # the function may never reach it
+            return value.resolve()
+    return value
 
 
 def _start(step: dis.Instruction) -> tuple[int | None, int | None] | None:

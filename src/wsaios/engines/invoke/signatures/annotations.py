@@ -20,6 +20,7 @@ from wsaios.kernel.codec.typed import converter_of, is_json_type, members
 from wsaios.kernel.tasks.signature import Argument
 
 _ROW: Final = "row"
+_UNDEFINED: Final = object()
 
 
 def signature_of(function: Callable[..., Any]) -> inspect.Signature:
@@ -59,12 +60,16 @@ def arguments_taken(function: Callable[..., Any], context: str | None, *, batche
 class Conversion:
     """Converts one task's decoded arguments. A value that does not fit its annotation is passed on unchanged."""
 
-    def __init__(self, annotations: Mapping[str, Any], *, batched: bool) -> None:
-        """Take the annotations by parameter. A `batched` handler has only that of `_ROW`."""
+    def __init__(self, read_annotations: Callable[[], Mapping[str, Any]], *, batched: bool) -> None:
+        """Take a function that returns the annotations by parameter. A `batched` handler has only that of `_ROW`."""
+        self._read_annotations = read_annotations
         self._batched = batched
-        self._parameters = [
-            (name, members(annotation), converter_of(annotation)) for name, annotation in annotations.items()
-        ]
+
+    @functools.cached_property
+    def _parameters(self) -> list[tuple[str, tuple[Any, ...], Callable[[Any], Any] | None]]:
+        """Read the annotations at the first call, since they may name classes that are defined below the handler."""
+        annotations = self._read_annotations()
+        return [(name, members(annotation), converter_of(annotation)) for name, annotation in annotations.items()]
 
     def __call__(self, given: Any, hints: bytes = b"", calling: str = "") -> Any:
         """Convert the arguments in place, with the `hints` that were sent beside them, and return them.
@@ -100,12 +105,25 @@ class Conversion:
 
 def conversion_of(function: Callable[..., Any], context: str | None, *, batched: bool) -> Conversion | None:
     """Return the conversion of one task's decoded arguments, or None if JSON already has the annotated types."""
+    if _has_undefined_names(function):
+        return Conversion(functools.partial(_to_convert, function, context, batched=batched), batched=batched)
+    annotations = _to_convert(function, context, batched=batched)
+    return Conversion(annotations.copy, batched=batched) if annotations else None
+
+
+def _has_undefined_names(function: Callable[..., Any]) -> bool:
+    names = _globals(function)
+    annotations = (parameter.annotation for parameter in parameters_of(function).values())
+    return any(_evaluated(annotation, names, _UNDEFINED) is _UNDEFINED for annotation in annotations)
+
+
+def _to_convert(function: Callable[..., Any], context: str | None, *, batched: bool) -> dict[str, Any]:
+    """Return the annotations that ask for more than JSON's types."""
     if batched:
         annotations = {_ROW: row_type(function)}
     else:
         annotations = {taken.name: taken.annotation for taken in arguments_taken(function, context, batched=False)}
-    converted = {name: annotation for name, annotation in annotations.items() if not is_json_type(annotation)}
-    return Conversion(converted, batched=batched) if converted else None
+    return {name: annotation for name, annotation in annotations.items() if not is_json_type(annotation)}
 
 
 def return_type(function: Callable[..., Any]) -> Any:
@@ -129,12 +147,13 @@ def _globals(function: Any) -> dict[str, Any]:
     return getattr(function, "__globals__", None) or getattr(module, "__dict__", {})
 
 
-def _evaluated(annotation: Any, names: dict[str, Any]) -> Any:
+def _evaluated(annotation: Any, names: dict[str, Any], default: object = None) -> Any:
+    """Return the annotation's value. If it has none, return `default`, or without one the annotation as it is."""
     # Evaluating annotations runs user code, which may use names that exist only for type checkers.
     with suppress(Exception):
         holder = SimpleNamespace(__annotations__={"it": annotation})
         return get_type_hints(holder, names, include_extras=True)["it"]
-    return annotation
+    return default or annotation
 
 
 def row_type(function: Callable[..., Any]) -> Any:

@@ -123,6 +123,11 @@ def is_read_only(error: BaseException) -> bool:
     return isinstance(error, asyncpg.ReadOnlySQLTransactionError)
 
 
+def is_notify_queue_full(error: BaseException | None) -> bool:
+    """Return whether a statement that notifies may have been rolled back for lack of room in the server's queue."""
+    return isinstance(error, asyncpg.ProgramLimitExceededError)
+
+
 def to_ledger_error(ledger: str, error: BaseException) -> OperatorError:
     """Convert a driver error into a ledger error. It quotes the driver's message, which contains no password."""
     detail = str(error) or type(error).__name__

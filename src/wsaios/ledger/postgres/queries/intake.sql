@@ -255,6 +255,10 @@ SELECT EXISTS (
 -- Parameters: channel
 SELECT pg_notify(:channel::text, '');
 
+-- name: notify_queue_usage
+-- Return the share of the server's queue of notifications that is in use.
+SELECT pg_notification_queue_usage();
+
 -- name: notify_each
 -- Send each payload on its channel, in order.
 -- Parameters: channels, payloads
