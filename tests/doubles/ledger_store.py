@@ -308,7 +308,9 @@ def erase_parts(tables: Tables, removal: Removal) -> None:
     work = {*removal.tasks, *removal.batches, *removal.runs}
     runs = {run.id for run in tables.runs.values() if run.id in removal.runs and run.state >= RunState.SUCCEEDED}
     keys = {pair for pair, row in tables.keys.items() if removal.all_keys or row.task in work}
-    tables.keys = {pair: row for pair, row in tables.keys.items() if not (pair in keys and _is_in(removal.keys, *pair))}
+    keys = {pair for pair in keys if _is_in(removal.keys, *pair)}
+    keys |= {pair for pair, row in tables.keys.items() if row.digest and row.task in work}
+    tables.keys = {pair: row for pair, row in tables.keys.items() if pair not in keys}
     tables.records = {pair: row for pair, row in tables.records.items() if not _is_in(removal.records, *pair)}
     tables.answers = {key: row for key, row in tables.answers.items() if key[0] not in removal.batches}
     tables.steps = {key: row for key, row in tables.steps.items() if key[0] not in runs}

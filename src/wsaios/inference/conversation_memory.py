@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple
 
@@ -15,43 +15,55 @@ _ENTRY_BYTES: Final = 600
 """Roughly the memory that an entry needs beside its value."""
 
 
+class _Entry(NamedTuple):
+    data: bytes
+    work: frozenset[str]
+    expiry: asyncio.TimerHandle
+
+
 class ConversationMemory:
     """JSON values by tenant and key. When it is full, the tenant with the most bytes loses its least recent entry."""
 
     def __init__(self, max_bytes: int = MAX_BYTES) -> None:
         self._max_bytes = max_bytes
-        self._entries: dict[str, OrderedDict[str, tuple[bytes, asyncio.TimerHandle]]] = {}
+        self._entries: dict[str, OrderedDict[str, _Entry]] = {}
         self._bytes = Counter[str]()
 
     def get(self, tenant: str, key: str, ttl_s: float) -> Any:
         """Return a value and keep it for another `ttl_s`; None if there is none."""
         if key not in self._entries.get(tenant, ()):
             return None
-        data = self._entries[tenant][key][0]
-        self._store(tenant, key, data, ttl_s)
-        return msgspec.json.decode(data)
+        entry = self._entries[tenant][key]
+        self._store(tenant, key, entry.data, ttl_s, entry.work)
+        return msgspec.json.decode(entry.data)
 
-    def put(self, tenant: str, key: str, value: object, ttl_s: float) -> None:
-        """Keep a value for `ttl_s`."""
-        self._store(tenant, key, msgspec.json.encode(value), ttl_s)
+    def put(self, tenant: str, key: str, value: object, ttl_s: float, work: frozenset[str] = frozenset()) -> None:
+        """Keep a value for `ttl_s`, or until the tenant or any of `work` is erased."""
+        self._store(tenant, key, msgspec.json.encode(value), ttl_s, work)
         while self._bytes.total() > self._max_bytes:
             ((largest, _),) = self._bytes.most_common(1)
             self._delete(largest, next(iter(self._entries[largest])))
+
+    def forget(self, tenant: str, work: Collection[str] | None) -> None:
+        """Delete a tenant's values that belong to any of `work`, or all of them if that is None."""
+        for key, entry in list(self._entries.get(tenant, {}).items()):
+            if work is None or not entry.work.isdisjoint(work):
+                self._delete(tenant, key)
 
     def clear(self) -> None:
         """Delete everything."""
         for tenant, key in [(tenant, key) for tenant, entries in self._entries.items() for key in entries]:
             self._delete(tenant, key)
 
-    def _store(self, tenant: str, key: str, data: bytes, ttl_s: float) -> None:
+    def _store(self, tenant: str, key: str, data: bytes, ttl_s: float, work: frozenset[str]) -> None:
         if key in self._entries.get(tenant, ()):
             self._delete(tenant, key)
         expiry = asyncio.get_running_loop().call_later(ttl_s, self._delete, tenant, key)
-        self._entries.setdefault(tenant, OrderedDict())[key] = data, expiry
+        self._entries.setdefault(tenant, OrderedDict())[key] = _Entry(data, work, expiry)
         self._bytes[tenant] += len(data) + _ENTRY_BYTES
 
     def _delete(self, tenant: str, key: str) -> None:
-        data, expiry = self._entries[tenant].pop(key)
+        data, _, expiry = self._entries[tenant].pop(key)
         expiry.cancel()
         self._bytes[tenant] -= len(data) + _ENTRY_BYTES
         if not self._entries[tenant]:
@@ -77,6 +89,7 @@ class Caller(NamedTuple):
         online: Whether a client waits for the answer, and may continue the conversation.
         checks_answer: Whether the answer is checked against a schema later, so that a backend need not do that.
         mismatch_of: Lets a backend check what its server could not enforce.
+        work: The ids of the tasks that ask, and of the work that has started them.
     """
 
     tenant: str = ""
@@ -85,6 +98,7 @@ class Caller(NamedTuple):
     online: bool = False
     checks_answer: bool = True
     mismatch_of: MismatchOf | None = None
+    work: frozenset[str] = frozenset()
 
     def recall(self, key: str) -> Any:
         """Return what is kept for this tenant under a key, or None."""
@@ -93,7 +107,7 @@ class Caller(NamedTuple):
     def remember(self, key: str, value: object) -> None:
         """Keep a value for this tenant, unless the memory is switched off."""
         if self.memory is not None:
-            self.memory.put(self.tenant, key, value, self.ttl_s)
+            self.memory.put(self.tenant, key, value, self.ttl_s, self.work)
 
 
 _NOBODY: Final = Caller()

@@ -4,11 +4,8 @@ from random import Random
 
 import pytest
 
-from tests.conformance.ledger.ledger_owner import LedgerOwner, body, outcome, shard, task
-from tests.doubles.ledger import SimLedger
-from wsaios.kernel.costs.accounts import Lineage
+from tests.conformance.ledger.ledger_owner import LedgerOwner, outcome, shard, task
 from wsaios.kernel.ports.filters import ID_MAX, TaskFilter
-from wsaios.kernel.tasks.task import Durable
 from wsaios.ledger.statements import migrations
 
 TASKS = 200
@@ -103,38 +100,3 @@ def test_a_filter_that_matches_no_failure_ends_without_scanning_the_others(owner
     owner.end(*(outcome(row, 6 if row.shard == 2 else 7) for row in rows))
     where = TaskFilter(states=(7 if handler else 8,), handler=handler)
     assert owner.ledger.reads().task_scan(where, 0, 2, 8, 32) == ([], None)
-
-
-@pytest.mark.parametrize("budget", [0, 10_000])
-@pytest.mark.parametrize("has_ended", [False, True])
-def test_only_the_tasks_of_some_work_and_the_last_of_a_full_page_are_read(owner, budget, has_ended):
-    if isinstance(owner.ledger, SimLedger):
-        pytest.skip("it returns the other tasks too, as a ledger may")
-    first = 2**62  # a float would not tell these numbers apart
-    work = {"task_a": 1, "task_b": first, "run_a": first + 2, "batch_a": first + 4}
-    owner.write(shards=[shard(2, batch=first + 4), shard(3, batch=first + 5)])
-    related = [
-        task(1),
-        task(3, shard=2),
-        task(5, body=body(step=(first + 2, 0, 0))),
-        task(7, body=body(durable=Durable(parent=first))),
-        task(9, body=body(lineage=Lineage(("task_c", "task_a", "task_d")), thinking="\0")),
-    ]
-    others = [
-        task(2),
-        task(4, shard=3),
-        task(6, body=body(step=(first + 3, 1, 1))),
-        task(8, body=body(durable=Durable(parent=first + 1))),
-        task(10, body=body(lineage=Lineage(("task_c",)), thinking="task_a")),
-    ]
-    rows = owner.add(*related, *others)
-    if has_ended:
-        owner.end(*(outcome(row, body=row.body) for row in rows))
-
-    def listed(limit):
-        views, _ = owner.ledger.reads().task_scan(TaskFilter(tenant="default", work=work), 0, limit, 40, budget)
-        return [view.row.id for view in views]
-
-    assert listed(11) == [1, 3, 5, 7, 9]
-    assert listed(4) == [1, 3, 4]
-    assert listed(3) == [1, 3]

@@ -18,6 +18,7 @@ from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.requests import RESPONSES, as_chat
 from wsaios.inference.formats.responses_api.output import Output
 from wsaios.inference.serving.conversations import Conversations
+from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ApiRequest, ModelInput
 
 ASKED = {"role": "user", "content": "Hi"}
@@ -218,7 +219,7 @@ async def mismatch_of(text, schema):
     async def call(_inputs):
         return [await current_caller.get().mismatch_of(text, schema)]
 
-    (found,) = await Conversations(None, 0).answer(call, ["tenant"], [ModelInput([ASKED])])
+    (found,) = await Conversations(None, 0).answer(call, [Attempt(1, 2, 1, 0, b"", "tenant")], [ModelInput([ASKED])])
     return found
 
 

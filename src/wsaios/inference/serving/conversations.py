@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
@@ -18,6 +18,8 @@ from wsaios.inference.formats.responses_api.references import referenced_id
 from wsaios.inference.serving.answer_checks import TooCostly, checked_answer
 from wsaios.inference.serving.calls import Answer, Call
 from wsaios.kernel.errors import InvalidInput, MissingExtra
+from wsaios.kernel.ids import encode
+from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ModelInput, ModelOutput
 
 _MAX_REFERENCED_BYTES: Final = 32 << 20
@@ -33,13 +35,13 @@ class Conversations:
         self._memory = memory if ttl_s else None
         self._ttl_s = ttl_s
 
-    async def answer(self, call: Call, tenants: Sequence[str], inputs: Sequence[ModelInput]) -> Sequence[Answer]:
-        """Answer inputs through `call`, each with its `current_caller`. `tenants` is indexed by `ModelInput.row`."""
+    async def answer(self, call: Call, attempts: Sequence[Attempt], inputs: Sequence[ModelInput]) -> Sequence[Answer]:
+        """Answer inputs through `call`, each with its `current_caller`. `attempts` is indexed by `ModelInput.row`."""
         groups: dict[Caller, list[int]] = {}
         for at, given in enumerate(inputs):
             # Online calls run at most once, also those that arrive through a standby.
             caller = Caller(
-                tenants[given.row],
+                attempts[given.row].tenant,
                 self._memory,
                 self._ttl_s,
                 given.at_most_once,
@@ -50,7 +52,8 @@ class Conversations:
         answers: dict[int, Answer] = {}
 
         async def ask(caller: Caller) -> None:
-            with current_caller.set(caller):
+            work = _work_of(attempts[inputs[at].row] for at in groups[caller])
+            with current_caller.set(caller._replace(work=work)):
                 answers.update(zip(groups[caller], await call([inputs[at] for at in groups[caller]]), strict=True))
 
         await (ask(*groups) if len(groups) == 1 else asyncio.gather(*map(ask, groups)))
@@ -89,7 +92,7 @@ class Conversations:
             return replace(output, value=output.value | fields)
         return output
 
-    def keep(self, row: object, tenant: str, response: Any, *, online: bool) -> None:
+    def keep(self, row: object, attempt: Attempt, response: Any, *, online: bool) -> None:
         """Remember the response that a row's caller got and wants stored, unless its server has to continue it."""
         body = _responses_body(row)
         if not (body and isinstance(response, dict) and self._should_store(body, online=online)):
@@ -98,7 +101,7 @@ class Conversations:
         is_portable = all(item.get("type") in _PORTABLE_ITEMS for item in response["output"])
         if server_may_store and (response.get("store") is True or not is_portable):
             return
-        caller = Caller(tenant, self._memory, self._ttl_s)
+        caller = Caller(attempt.tenant, self._memory, self._ttl_s, work=_work_of([attempt]))
         turn = {"previous": body.get("previous_response_id"), "items": _items(body) + response["output"]}
         entries = {item_key(item["id"]): item for item in response["output"] if item.get("id")}
         if response_id := response.get("id"):
@@ -111,6 +114,10 @@ class Conversations:
     def _should_store(self, body: dict[str, Any], *, online: bool) -> bool:
         # The many responses of a batch would displace those of agents, so they are kept only if the request says so.
         return self._memory is not None and bool(online if body.get("store") is None else body["store"])
+
+
+def _work_of(attempts: Iterable[Attempt]) -> frozenset[str]:
+    return frozenset(name for attempt in attempts for name in (*attempt.started_by, encode(attempt.task)))
 
 
 def _history(caller: Caller, response_id: str) -> list[Any] | None:

@@ -164,6 +164,7 @@ class Models:
         served: The models that have been added, by name.
         sources: For `find`, the objects that the configured models' settings cannot hold, by name.
         cached_built_in: The handlers of the built-in models that have a cache, by the model's name.
+        memory: What the models remember of conversations.
     """
 
     def __init__(self, config: Config, log: Log, answers: Callable[[], Records | None]) -> None:
@@ -174,7 +175,7 @@ class Models:
         self._answers = answers
         self._log = log
         self._budget = MemoryBudget(config.model_pool.memory_mib)
-        self._memory = ConversationMemory()
+        self.memory = ConversationMemory()
         self._preloading: dict[str, asyncio.Task[None]] = {}
         self._retired: dict[ServedModel, asyncio.Task[None] | None] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -287,7 +288,7 @@ class Models:
         )
         cache = AnswerCache(self._answers, lambda: cache_scopes(model), config.cache_ttl_s) if config.cache else None
         stored = StoredResponses(self._answers, partial(self._log.warning, model=name))
-        conversations = Conversations(self._memory, config.conversation_memory_s)
+        conversations = Conversations(self.memory, config.conversation_memory_s)
         model: ServedModel = ServedModel(
             name, config, backend, pool, cache=cache, stored=stored, conversations=conversations
         )
@@ -364,7 +365,7 @@ class Models:
         for model in (*retired, *self.served.values()):
             await model.pool.unload()
         self._budget.reset()
-        self._memory.clear()
+        self.memory.clear()
 
     def _backend(self, name: str, config: ModelConfig, source: object) -> Backend:
         if config.backend in ON_SERVER:

@@ -16,9 +16,6 @@ class TaskFilter(msgspec.Struct, frozen=True):
     """Selects tasks, and the order in which they are listed.
 
     A finished task must have ended in `ended_from_us` ≤ time < `ended_before_us`. `matches` does not check that.
-
-    `work` has the ids of tasks, batches and runs, each with its number. If it has any, a ledger may leave out the tasks
-    that are neither among them, nor a part or a descendant of one. The caller must still check the tasks that it gets.
     """
 
     states: tuple[int, ...] = ()
@@ -29,7 +26,6 @@ class TaskFilter(msgspec.Struct, frozen=True):
     ended_from_us: int = 0
     ended_before_us: int = ID_MAX
     model_calls: bool = True
-    work: dict[str, int] = {}
 
     @property
     def narrows_shards(self) -> bool:

@@ -14,6 +14,8 @@ from wsaios.ledger.sqlite.connection import BUSY_MS
 
 SMALL_BYTES: Final = 128 << 20
 """The most data that a scheduler rewrites by itself, because it commits nothing meanwhile."""
+TINY_BYTES: Final = 2 << 20
+"""The most data whose rewrite takes no longer than a deletion does, so that there is no reason to put it off."""
 
 
 def used_bytes(connection: apsw.Connection) -> int:

@@ -31,7 +31,7 @@ from wsaios.ledger.sqlite.connection import (
     translated,
     write_transaction,
 )
-from wsaios.ledger.sqlite.erasing import SMALL_BYTES, empty_log, rewrite, used_bytes
+from wsaios.ledger.sqlite.erasing import SMALL_BYTES, TINY_BYTES, empty_log, rewrite, used_bytes
 from wsaios.ledger.sqlite.lookups import SqliteLookups, runs_of
 from wsaios.ledger.sqlite.pruning import Pruner, find_inconsistencies
 from wsaios.ledger.sqlite.reads import SqliteReads
@@ -174,7 +174,7 @@ class SqliteLedger:
         """Empty the log; with `compact`, first rewrite a small ledger. See `Ledger.erase_deleted`."""
         with self._mutex, translated(self.name):
             connection = self._require_session().connection
-            if compact:
+            if compact or (self._has_deleted and used_bytes(connection) <= TINY_BYTES):
                 # While a reader keeps the log in use, each rewrite would add a copy of the ledger to it.
                 if not empty_log(connection, _READER_WAIT_MS):
                     return False

@@ -28,6 +28,7 @@ _IDLE_PAGES_AT_SHUTDOWN: Final = 4
 """How many full pages of records a short program may read in vain. Each row that it has pruned allows one more."""
 _CHUNK_ROWS: Final = 1000
 _PAUSE_S: Final = 0.05
+_BEING_READ: Final = "another program is reading the ledger"
 _MIN_BLOB_AGE_US: Final = 3_600_000_000
 """How long a blob is kept at least, because a client stores it before the task that refers to it."""
 
@@ -136,19 +137,21 @@ class Pruning:
                 raise Unacknowledged("the scheduler is recovering from a failed commit")
         return sweep.deleted
 
-    async def clean_files(self) -> str:
+    async def clean_files(self, *, compact: bool) -> str:
         """Remove deleted rows from the ledger's files. Say why that has failed, if it has."""
         try:
-            await self._erase_deleted(compact=True)
+            is_erased = await self._erase_deleted(compact=compact)
         except WsaiosError as error:
             self.not_erased = str(error)
-        return self.not_erased
+            return self.not_erased
+        return "" if is_erased else _BEING_READ
 
-    async def _erase_deleted(self, *, compact: bool) -> None:
+    async def _erase_deleted(self, *, compact: bool) -> bool:
         """Remove deleted rows from the ledger's files. `compact` also drops the free space, which may hold them."""
         is_erased = await self._loop.run_between_steps(partial(self._ledger.erase_deleted, compact=compact))
         if compact:
-            self.not_erased = "" if is_erased else "another program is reading the ledger"
+            self.not_erased = "" if is_erased else _BEING_READ
+        return is_erased
 
     def _expiry_times(self, retention_us: int) -> tuple[int, int]:
         """Return the times before which work must have finished, and a blob must have been last used, to be deleted."""

@@ -10,14 +10,13 @@ from msgspec.structs import replace
 from wsaios.bootstrap.clock import IdClock
 from wsaios.definitions.calls import check_integer
 from wsaios.kernel.codec.text import storable
-from wsaios.kernel.functions.durable import prefix_of
 from wsaios.kernel.reports.views import moment
-from wsaios.kernel.storage.chunks import tenant_key
 from wsaios.kernel.storage.record import AUDIT, AUDITED_VALUES, RecordChange
 from wsaios.scheduler.api.records import Records
 from wsaios.scheduler.requests import PutRecords, Responder
 from wsaios.server.access.identity import Identity
 
+ERASED: Final = "(erased)"
 _ALL: Final = "*"
 _MAX_TARGET_CHARS: Final = 2000
 _CLOCK: Final = IdClock()
@@ -41,14 +40,14 @@ def event_summary(name: str, data: object) -> str:
     return f"event={name}" + (f" approved={approved}" if isinstance(approved, bool) else "")
 
 
-def quoting(plain: list[RecordChange], target: str, tenant: str, task: int = 0) -> list[RecordChange]:
-    """Return the records of an entry that has `target` until the task, or else the tenant, is erased.
+def quoting(plain: list[RecordChange], target: str, owner: str) -> list[RecordChange]:
+    """Return the records of an entry that has `target` until `owner`, an `owner_prefix` or a `chat_prefix`, is erased.
 
     The erasure then stores the records `plain` in their place.
     """
     entry = msgspec.json.decode(plain[0].value or b"", type=AuditEntry)
     value = msgspec.json.encode(replace(entry, target=storable(target)))
-    undo = RecordChange(AUDITED_VALUES, tenant_key(tenant, prefix_of(task) + entry.id), msgspec.msgpack.encode(plain))
+    undo = RecordChange(AUDITED_VALUES, owner + entry.id, msgspec.msgpack.encode(plain))
     return [*(replace(record, value=value) for record in plain), undo]
 
 

@@ -16,7 +16,7 @@ from wsaios.kernel.tasks.task import (
     HandlerSpec,
 )
 from wsaios.scheduler.requests import BatchStatusOf, PutRecords, Request, Responder, RunStatus, StatusOf
-from wsaios.server.access.audit import AuditLog, quoting
+from wsaios.server.access.audit import ERASED, AuditLog, quoting
 from wsaios.server.access.identity import Identity, Role
 from wsaios.server.access.quotas import Quotas
 
@@ -74,11 +74,9 @@ class Caller:
         """Log a change that this caller has made."""
         await self._log.add(self.identity, action, target)
 
-    async def audit_until_erased(
-        self, action: str, target: str, tenant: str, *, task: int = 0, erased: str = "(erased)"
-    ) -> None:
-        """Log a change whose target may be personal data. Erasing the task or the tenant replaces it with `erased`."""
-        await self.forward(PutRecords(quoting(self.audit_records(action, erased), target, tenant, task)))
+    async def audit_until_erased(self, action: str, target: str, owner: str, erased: str = ERASED) -> None:
+        """Log a change whose target may be personal data, which becomes `erased` with its `owner` (see `quoting`)."""
+        await self.forward(PutRecords(quoting(self.audit_records(action, erased), target, owner)))
 
     def audit_records(self, action: str, target: str) -> list[RecordChange]:
         """Return the records that log a change by this caller, for a request that stores them with the change."""
@@ -112,6 +110,14 @@ class Caller:
         """Return the highest priority that this request may have for a tenant, or None if there is no quota."""
         highest = self.quotas.of(tenant).max_priority
         return max(highest, INTERACTIVE_FROM) if self.online and highest is not None else highest
+
+    async def tenant_of(self, task_id: int) -> str:
+        """Return the tenant of a task. Raises `UnknownTask` if that is not one of the caller's."""
+        if self.is_global:
+            tenant: str = (await self.status("task", task_id)).tenant
+            return tenant
+        await self.check_task(task_id)
+        return self.identity.tenant
 
     async def check_task(self, task_id: int) -> None:
         """Raise `UnknownTask` if the task belongs to another tenant."""

@@ -4,7 +4,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from wsaios.kernel.chats.records import chat_prefix
 from wsaios.kernel.ports.trace_context import continued
+from wsaios.kernel.reports.views import amount
 from wsaios.scheduler import requests
 from wsaios.server.access.caller import Caller
 from wsaios.server.access.identity import Role
@@ -36,14 +38,14 @@ async def stop(caller: Caller, request: requests.StopChat) -> int:
     scoped = _scoped(caller, request)
     count: int = await caller.forward(scoped)
     if caller.identity.role >= Role.OPERATOR:
-        await caller.audit_until_erased("stop chat", request.chat, scoped.tenant)
+        await caller.audit_until_erased("stop chat", request.chat, chat_prefix(scoped.tenant, request.chat))
     return count
 
 
 async def delete(caller: Caller, request: requests.DeleteChat) -> Any:
-    """Delete one of the tenant's chats."""
+    """Delete one of the tenant's chats. The log doesn't get its name, which may be a person's."""
     scoped = _scoped(caller, request)
     deleted = await caller.forward(scoped)
     caller.quotas.freed_bytes(scoped.tenant)
-    await caller.audit_until_erased("delete chat", request.chat, scoped.tenant)
+    await caller.audit("delete chat", f"{amount(deleted, 'turn')} of the tenant {scoped.tenant}")
     return deleted

@@ -6,6 +6,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from wsaios.kernel.erasure.owners import owner_prefix
 from wsaios.kernel.errors import Forbidden, InvalidInput
 from wsaios.kernel.goals.cycle import Cycle
 from wsaios.kernel.goals.goal import DEFAULT_PRIORITY, GoalOptions, GoalView, extended, only_extends
@@ -35,7 +36,7 @@ async def add(caller: Caller, request: requests.AddGoal) -> GoalView:
     priority = priority if request.priority is None else request.priority
     await caller.quotas.check_usage(own["tenant"])
     goal: GoalView = await caller.forward(replace(request, tenant=own["tenant"], priority=priority, options=options))
-    await caller.audit_until_erased("add goal", request.desc[:200], own["tenant"], erased=goal["id"])
+    await caller.audit_until_erased("add goal", request.desc[:200], owner_prefix(own["tenant"], 0), goal["id"])
     return goal
 
 

@@ -19,7 +19,9 @@ KEPT_ON_PURPOSE = "accounts api_keys audit quotas spent_quotas usage.batches usa
 SHARED = """
     alerts config_versions provider_batch.quotas pruning rollouts service source_problems write_receipts owners.missing
 """
-ONLY_IDS_AND_DIGESTS = "durable.late numbered_batches openai.batch_keys replaced_batches responses written_files"
+ONLY_IDS_AND_DIGESTS = """
+    descendants durable.late numbered_batches openai.batch_keys replaced_batches responses written_files
+"""
 STAYING = set(f"{KEPT_ON_PURPOSE} {SHARED} {ONLY_IDS_AND_DIGESTS}".split())
 SHORT_LIVED = """
     durable.unfinished erasures openai.cancels openai.unfinished_files provider_batch.answers provider_batch.rows

@@ -114,17 +114,18 @@ async def test_an_edit_is_logged_with_its_own_approval_and_only_the_changed_argu
         assert entry.target.endswith(f"edited amount: {first.show['arguments']['amount']} -> 1")
 
 
-async def test_erasing_a_tenant_takes_the_names_of_its_chats_out_of_the_audit_log(service):
-    for user, name in ((service.a, "ann@example.com"), (service.b, "bob@example.com")):
+async def test_the_name_of_a_chat_leaves_the_audit_log_with_the_chat_or_its_tenant(service):
+    for user, name in ((service.a, "ann"), (service.a, "anna"), (service.b, "bob")):
         await say(user.chat("obey", name), "Hi")
         await user.chat("obey", name).stop()
-    await service.root.chat("obey", "ann@example.com", tenant="a").delete()
-    assert str(await service.root.guard.audit_log()).count("ann@example.com") == 2
 
-    await service.root.erase(tenant="a")
+    await service.root.chat("obey", "ann", tenant="a").delete()
+    await service.root.erase(tenant="b")
+
     assert [(entry.action, entry.target) for entry in await service.root.guard.audit_log()] == [
-        ("erase", "tenant a"),
-        ("delete chat", "(erased)"),
-        ("stop chat", "bob@example.com"),
+        ("erase", "tenant b"),
+        ("delete chat", "1 turn of the tenant a"),
+        ("stop chat", "(erased)"),
+        ("stop chat", "anna"),
         ("stop chat", "(erased)"),
     ]

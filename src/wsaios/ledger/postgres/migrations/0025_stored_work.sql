@@ -276,11 +276,51 @@ WHERE collection = 'durable.waits' AND substr(value, length(value) - 11) = '"cur
 -- Release 0.3.0 recorded an output file without its batch. Every later release has treated such a record as missing.
 DELETE FROM record WHERE collection = 'written_files' AND value = '1' AND position('/' IN key) = 0;
 
-DROP FUNCTION masked, with_fields, with_item, with_flag, name_of, unpacked;
-
 -- 3. What this release no longer uses.
 
 -- Steps no longer run after a cancellation. What was recorded about one that didn't stays in `durable.unfinished`; this
 -- was only an index of the last week's records.
 DELETE FROM record WHERE collection = 'durable.unfinished.recent';
 DELETE FROM fact WHERE component IN ('clean_ups', 'nothing_to_undo');
+
+-- 4. What lets an erasure read only the work that it deletes (kernel/erasure/descendants.py).
+
+CREATE INDEX IF NOT EXISTS idempotency_by_work ON idempotency (task) WHERE digest <> '';
+
+WITH task AS MATERIALIZED (
+    SELECT id, masked(body) #> '{27,0}' AS above, (masked(body) #>> '{26,8}')::bigint AS parent
+    FROM (SELECT id, shard, body FROM live UNION ALL SELECT id, shard, body FROM outcome) AS stored
+    WHERE shard IN (SELECT id FROM shard WHERE batch = 0)
+), lineage (name, above) AS (
+    -- The children of steps that releases up to 0.4.0 began have no lineage.
+    SELECT name_of('task', id), coalesce(above, json_build_array(name_of('task', parent))) FROM task
+    WHERE above IS NOT NULL OR parent > 0
+    UNION ALL
+    SELECT name_of('batch', id), masked(meta) #> '{started_by,0}' FROM batch
+    UNION ALL
+    SELECT split_part(convert_from(key, 'UTF8'), '/', 1), masked(convert_from(value, 'UTF8')::json) #> '{lineage,0}' FROM record
+    WHERE collection = 'accounts' AND key LIKE 'run%/terms'
+)
+INSERT INTO record (collection, key, expires_us, value)
+SELECT 'descendants', convert_to(ancestor || '/' || name, 'UTF8'), 0, ''
+FROM lineage, json_array_elements_text(CASE WHEN json_typeof(above) = 'array' THEN above END) AS ancestor WHERE ancestor ^@ 'task_'
+ON CONFLICT DO NOTHING;
+
+-- Only a callback's message names the work that it reports. The tasks above that work get a link too.
+WITH callback (subject, name) AS MATERIALIZED (
+    SELECT substring(encode(data, 'escape'), '"data\\+":\{\\+"id\\+":\\+"([a-z]+_[0-9a-z]+)'), name_of('task', id)
+    FROM (SELECT id, shard FROM live UNION ALL SELECT id, shard FROM outcome) AS task JOIN payload USING (id)
+    WHERE shard IN (SELECT id FROM shard WHERE handler = 'wsaios.callback')
+), link (ancestor, descendant) AS MATERIALIZED (
+    SELECT split_part(convert_from(key, 'UTF8'), '/', 1), split_part(convert_from(key, 'UTF8'), '/', 2) FROM record
+    WHERE collection = 'descendants'
+)
+INSERT INTO record (collection, key, expires_us, value)
+SELECT 'descendants', convert_to(ancestor || '/' || name, 'UTF8'), 0, '' FROM (
+    SELECT subject AS ancestor, name FROM callback WHERE subject IS NOT NULL
+    UNION ALL
+    SELECT ancestor, name FROM callback JOIN link ON descendant = subject
+) AS added
+ON CONFLICT DO NOTHING;
+
+DROP FUNCTION masked, with_fields, with_item, with_flag, name_of, unpacked;

@@ -148,6 +148,14 @@ DELETE FROM idempotency WHERE (tenant, key) IN (
     AND (:all_keys::boolean OR task = ANY (:ids::bigint[])) LIMIT :limit::bigint FOR UPDATE SKIP LOCKED
 );
 
+-- name: keys_of_work_erase
+-- Delete the idempotency keys with which these tasks and runs were submitted. Only such keys have a digest.
+-- Parameters: ids, limit
+DELETE FROM idempotency WHERE (tenant, key) IN (
+    SELECT tenant, key FROM idempotency WHERE task = ANY (:ids::bigint[]) AND digest <> ''
+    LIMIT :limit::bigint FOR UPDATE SKIP LOCKED
+);
+
 -- name: fact_log_erase
 -- Delete the log of all facts but the state's. A fact's present value stays, because the next version follows it.
 -- Parameters: limit

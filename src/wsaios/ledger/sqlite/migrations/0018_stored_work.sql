@@ -244,3 +244,56 @@ DELETE FROM record WHERE collection = 'written_files' AND value = x'31' AND inst
 -- was only an index of the last week's records.
 DELETE FROM record WHERE collection = 'durable.unfinished.recent';
 DELETE FROM fact WHERE component IN ('clean_ups', 'nothing_to_undo');
+
+-- 4. What lets an erasure read only the work that it deletes (kernel/erasure/descendants.py).
+
+CREATE INDEX IF NOT EXISTS idempotency_by_work ON idempotency (task) WHERE digest <> '';
+
+WITH task AS (
+    SELECT id, body FROM live WHERE shard IN (SELECT id FROM shard WHERE batch = 0)
+    UNION ALL
+    SELECT id, body FROM outcome WHERE shard IN (SELECT id FROM shard WHERE batch = 0)
+), lineage (kind, id, above, parent) AS (
+    SELECT 'task', id, body -> '$[27][0]', body ->> '$[26][8]' FROM task WHERE json_valid(body, 8)
+    UNION ALL
+    SELECT 'batch', id, meta -> '$.started_by[0]', NULL FROM batch
+), named (name, above, parent) AS (
+    SELECT kind || '_' || (
+        SELECT group_concat(substr('0123456789abcdefghjkmnpqrstvwxyz', (lineage.id >> bits.value & 31) + 1, 1), '' ORDER BY bits.key)
+        FROM json_each('[60,55,50,45,40,35,30,25,20,15,10,5,0]') AS bits
+    ), above, parent
+    FROM lineage WHERE above IS NOT NULL OR parent > 0
+    UNION ALL
+    SELECT substr(key, 1, instr(key, '/') - 1), CAST(value AS TEXT) -> '$.lineage[0]', NULL FROM record
+    WHERE collection = 'accounts' AND key GLOB 'run_*/terms'
+), link (ancestor, descendant) AS (
+    SELECT ancestor.value, name FROM named, json_each(above) AS ancestor WHERE ancestor.value GLOB 'task_*'
+    UNION ALL
+    -- The children of steps that releases up to 0.4.0 began have no lineage.
+    SELECT 'task_' || (
+        SELECT group_concat(substr('0123456789abcdefghjkmnpqrstvwxyz', (named.parent >> bits.value & 31) + 1, 1), '' ORDER BY bits.key)
+        FROM json_each('[60,55,50,45,40,35,30,25,20,15,10,5,0]') AS bits
+    ), name
+    FROM named WHERE above IS NULL AND parent > 0
+)
+INSERT OR IGNORE INTO record (collection, key, expires_us, value) SELECT 'descendants', ancestor || '/' || descendant, 0, x'' FROM link;
+
+-- Only a callback's message names the work that it reports. The tasks above that work get a link too.
+WITH task AS (
+    SELECT id FROM live WHERE shard IN (SELECT id FROM shard WHERE handler = 'wsaios.callback')
+    UNION ALL
+    SELECT id FROM outcome WHERE shard IN (SELECT id FROM shard WHERE handler = 'wsaios.callback')
+), callback (subject, name) AS MATERIALIZED (
+    SELECT CAST(data AS TEXT) ->> 'body' ->> '$.data.id', 'task_' || (
+        SELECT group_concat(substr('0123456789abcdefghjkmnpqrstvwxyz', (task.id >> bits.value & 31) + 1, 1), '' ORDER BY bits.key)
+        FROM json_each('[60,55,50,45,40,35,30,25,20,15,10,5,0]') AS bits
+    )
+    FROM task JOIN payload USING (id)
+    WHERE CASE WHEN json_valid(CAST(data AS TEXT)) THEN json_valid(CAST(data AS TEXT) ->> 'body') END
+), link (ancestor, descendant) AS MATERIALIZED (
+    SELECT substr(key, 1, instr(key, '/') - 1), substr(key, instr(key, '/') + 1) FROM record WHERE collection = 'descendants'
+)
+INSERT OR IGNORE INTO record (collection, key, expires_us, value)
+SELECT 'descendants', subject || '/' || name, 0, x'' FROM callback
+UNION ALL
+SELECT 'descendants', ancestor || '/' || name, 0, x'' FROM callback JOIN link ON descendant = subject;

@@ -1,7 +1,8 @@
 """Named locks with a lease and a fencing token, stored as records."""
 
 import asyncio
-from typing import Final
+from hashlib import blake2b
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -29,6 +30,18 @@ class _Grant(msgspec.Struct, frozen=True, array_like=True):
     until_us: int = 0
 
 
+class _Keys(NamedTuple):
+    """The keys of a lock's record while it is held, and of the one with the token of its last release."""
+
+    held: str
+    released: str
+
+
+def _keys_of(tenant: str, name: str) -> _Keys:
+    digest = blake2b(name.encode(), digest_size=16).hexdigest()
+    return _Keys(msgspec.json.encode([tenant, name]).decode(), msgspec.json.encode([tenant, None, digest]).decode())
+
+
 class LockService:
     """Decides who holds each lock.
 
@@ -48,17 +61,17 @@ class LockService:
             InvalidInput: a name or the lease is invalid.
         """
         tenant = request.tenant or DEFAULT_TENANT
-        key = msgspec.json.encode([check_name("tenant", tenant), check_name("name", request.name)]).decode()
+        keys = _keys_of(check_name("tenant", tenant), check_name("name", request.name))
         lease_us = int(seconds("lease_s", request.lease_s, MIN_LEASE_S, MAX_LEASE_S) * 1e6)
         # Shield the change from cancellation. If it released the mutex before its commit, the next caller would read
         # the old record.
-        change = asyncio.ensure_future(self._change(request.verb, key, check_name("holder", request.holder), lease_us))
+        change = asyncio.ensure_future(self._change(request.verb, keys, check_name("holder", request.holder), lease_us))
         change.add_done_callback(lambda done: done.cancelled() or done.exception())
         return await shielded(change)
 
-    async def _change(self, verb: LockVerb, key: str, holder: str, lease_us: int) -> int:
-        async with self._mutexes.setdefault(key, asyncio.Lock()):
-            last = await self._read(key)
+    async def _change(self, verb: LockVerb, keys: _Keys, holder: str, lease_us: int) -> int:
+        async with self._mutexes.setdefault(keys.held, asyncio.Lock()):
+            last = await self._read(keys)
             now_us = self._clock.now_us()
             if last.holder == holder:
                 token = last.token
@@ -66,15 +79,22 @@ class LockService:
                 token = max(last.token + 1, now_us)
             else:
                 return 0
-            grant = _Grant("", token) if verb == "release" else _Grant(holder, token, now_us + lease_us)
-            await self._records.write([RecordChange(LOCKS, key, msgspec.json.encode(grant), now_us + _KEPT_US)])
+            expires_us = now_us + _KEPT_US
+            if verb == "release":
+                # A name may be personal data, and a shared lock is no tenant's to erase.
+                released = RecordChange(LOCKS, keys.released, msgspec.json.encode(_Grant("", token)), expires_us)
+                await self._records.write([RecordChange(LOCKS, keys.held, None), released])
+            else:
+                grant = msgspec.json.encode(_Grant(holder, token, now_us + lease_us))
+                await self._records.write([RecordChange(LOCKS, keys.held, grant, expires_us)])
             return token
 
-    async def _read(self, key: str) -> _Grant:
+    async def _read(self, keys: _Keys) -> _Grant:
         while True:
             core = self._loop.core
-            records = await self._records.get(LOCKS, [key])
+            stored = {record.key: record.value for record in await self._records.get(LOCKS, list(keys))}
             # If the core was rebuilt during the read, another scheduler may have owned the ledger meanwhile. Read
             # again.
             if self._loop.core is core:
-                return msgspec.json.decode(records[0].value, type=_Grant) if records else _Grant()
+                grant = stored.get(keys.held) or stored.get(keys.released)
+                return _Grant() if grant is None else msgspec.json.decode(grant, type=_Grant)

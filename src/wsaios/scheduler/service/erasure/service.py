@@ -2,8 +2,10 @@
 
 import asyncio
 import math
+from collections.abc import Callable, Collection
 from functools import partial
 from hashlib import blake2b
+from itertools import batched
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -39,6 +41,8 @@ from wsaios.scheduler.service.storage.records import RecordService
 
 WAIT_S = 40.0
 """How long a caller waits for a scheduler's erasure. That is longer than a stopped tool of a chat gets."""
+_REWRITE_DELAY_S: Final = 600.0
+"""For how long deleted chats share one rewrite of a SQLite ledger."""
 _PATIENCE_WITHOUT_SCHEDULER_S: Final = 2.0
 _FIRST_PAUSE_S: Final = 0.01
 _LONGEST_PAUSE_S: Final = 5.0
@@ -49,6 +53,9 @@ class Eraser:
     """Carries out erasures. Between `start` and `stop` it goes on with each until that is done.
 
     A client that leads the ledger only for a moment does what it can, and leaves the rest to the next scheduler.
+
+    Attributes:
+        forgetters: Each drops what something holds in memory, given the tenant and `Scope.roots`.
     """
 
     def __init__(
@@ -66,11 +73,14 @@ class Eraser:
         self._inspector = inspector
         self._pruning = pruning
         self._stopper = stopper
+        self.forgetters: list[Callable[[str, Collection[str] | None], None]] = []
         self._log: Log | None = None
         self._running: set[asyncio.Task[None]] = set()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._causes: dict[str, str] = {}
         """By the key of an erasure, why it cannot go on yet."""
+        self._awaiting_rewrite: list[str] = []
+        """The keys of the chats' erasures that lack nothing else."""
 
     def start(self, log: Log) -> None:
         """Continue the erasures that earlier leaders have left."""
@@ -83,6 +93,7 @@ class Eraser:
         for task in self._running:
             task.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
+        self._awaiting_rewrite = []
 
     async def erase(self, request: requests.Erase) -> Erased:
         """Erase a tenant or a task, or count what that would delete.
@@ -133,7 +144,8 @@ class Eraser:
         scope = Scope(Progress(erasure), self._reads, self._inspector)
         await scope.load()
         work = scope.progress.work
-        work.update(encode(batch.id, "batch") for batch in await scope.batches())
+        for batch in await scope.batches():
+            scope.add_batch(batch)
         work.update(encode(run.id, "run") for run in await scope.runs())
         report = Erased(tasks=sum([len(page) async for page in scope.tasks()]))
         if erasure.is_whole_tenant:
@@ -162,6 +174,7 @@ class Eraser:
 
     async def _resume(self) -> None:
         await self._loop.wait_loaded()
+        deleted = []
         after = ""
         while page := await self._records.scan(ERASURES, "", after, _ROWS, descending=False):
             after = page[-1].key
@@ -170,7 +183,9 @@ class Eraser:
                     erasure = msgspec.json.decode(record.value, type=Progress).erasure
                     self._keep(asyncio.ensure_future(self._carry_out(record.key, erasure, Erased())))
                 else:
-                    await self._clean_files(record.key)
+                    deleted.append(record.key)
+        if deleted:
+            await self._rewrite(deleted)
 
     async def _carry_out(self, key: str, erasure: Erasure, report: Erased) -> None:
         """Make attempts until one leaves nothing, and fill in the report."""
@@ -182,12 +197,14 @@ class Eraser:
             await scope.load()
             if not await self._attempt_until_done(key, scope, report):
                 return
+            for forget in self.forgetters:
+                forget(erasure.tenant, scope.roots)
             _count_work(report, progress.work)
             if not erasure.chat:
                 report.not_erased += await self._unreachable_answers()
             # The record must name nobody when the files are cleaned.
             await self._records.write([RecordChange(ERASURES, key, b"")])
-            if reason := await self._clean_files(key):
+            if reason := await (self._clean_after_chat(key) if erasure.chat else self._rewrite([key])):
                 report.not_erased.append(f"old pages in the ledger's files, because {reason}; a scheduler tries again")
             report.finished = True
 
@@ -244,13 +261,29 @@ class Eraser:
             for old in await self._records.scan(UNOWNED_ANSWERS, "", "", 1, descending=False)
         ]
 
-    async def _clean_files(self, key: str) -> str:
-        """End an erasure that has deleted everything. Say why that must wait, if it must."""
+    async def _rewrite(self, keys: list[str]) -> str:
+        """End erasures that have deleted everything. Say why that must wait, if it must."""
         assert self._pruning is not None
-        reason = await self._pruning.clean_files()
+        reason = await self._pruning.clean_files(compact=True)
         if not reason:
-            await self._records.write([RecordChange(ERASURES, key, None)])
+            for some in batched(keys, _ROWS, strict=False):
+                await self._records.write([RecordChange(ERASURES, key, None) for key in some])
         return reason
+
+    async def _clean_after_chat(self, key: str) -> str:
+        """Empty the ledger's log now, and put off the rewrite. A client leaves that to the next scheduler."""
+        assert self._pruning is not None
+        if self._log is not None:
+            if not self._awaiting_rewrite:
+                self._keep(asyncio.ensure_future(self._rewrite_later()))
+            self._awaiting_rewrite.append(key)
+        return await self._pruning.clean_files(compact=False)
+
+    async def _rewrite_later(self) -> None:
+        await asyncio.sleep(_REWRITE_DELAY_S)
+        keys = self._awaiting_rewrite
+        self._awaiting_rewrite = []
+        await self._rewrite(keys)
 
     async def _save(self, key: str, progress: Progress) -> None:
         await self._records.write([RecordChange(ERASURES, key, msgspec.json.encode(progress))])

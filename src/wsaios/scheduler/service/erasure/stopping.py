@@ -86,7 +86,9 @@ class Stopper:
                 causes.append(f"{name} has not ended")
                 await self._cancel(events.Scope("run", run.id))
         batches = await scope.batches()
-        scope.progress.work.update(encode(batch.id, "batch") for batch in batches)
+        for batch in batches:
+            scope.add_batch(batch)
+        causes += [f"{encode(task)} is still in the intake" for task in await scope.tasks_in_intake()]
         causes += await self._cancel_tasks(scope)
         core = self._loop.core
         if core is None:
