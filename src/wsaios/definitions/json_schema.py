@@ -36,6 +36,16 @@ _DURATION: Final = re.compile(r"-?P(?=.)(\d+Y)?(\d+M)?(\d+W)?(\d+D)?(T(?=.)(\d+H
 _URI: Final = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^\s<>"]+')
 _DECIMAL: Final = re.compile(r"[-+]?(\d+(\.\d*)?|\.\d+)([eE][-+]?\d+)?", re.ASCII)
 _SHOWN_ERRORS: Final = 3
+_RESPONSE_FORMAT_KEYS: Final = frozenset({"schema", "json_schema", "response_format"})
+_TOOL_KEYS: Final = frozenset(
+    {
+        *("parameters", "function", "tools"),  # OpenAI
+        "input_schema",  # Anthropic
+        "inputSchema",  # MCP
+        "toolSpec",  # Bedrock
+        *("parametersJsonSchema", "functionDeclarations", "function_declarations"),  # Gemini
+    }
+)
 _ERROR_CHARS: Final = 300
 
 
@@ -108,8 +118,7 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
     """
     if not isinstance(schema, dict):
         raise InvalidInput(field, f"must be a JSON Schema object, not {json_type_name(schema)}")
-    if ("type" not in schema and "schema" in schema) or schema.get("type") == "json_schema":
-        raise InvalidInput(field, "looks like a response_format; pass only the JSON Schema inside it")
+    _refuse_wrapper(field, schema)
     try:
         if len(encoded := msgspec.json.encode(schema)) > MAX_SCHEMA_BYTES:
             raise ValueError(f"it has {len(encoded):,} bytes, and the limit is {MAX_SCHEMA_BYTES:,}")  # noqa: TRY301
@@ -118,6 +127,16 @@ def check_schema(field: str, schema: object) -> dict[str, Any]:
     except (TypeError, ValueError) as error:
         raise InvalidInput(field, f"is not a valid JSON Schema: {_first_line(error)}") from None
     return schema
+
+
+def _refuse_wrapper(field: str, schema: dict[str, Any]) -> None:
+    """Refuse an object that only contains a schema. Validators ignore unknown keywords, so any answer would fit it."""
+    kind = schema.get("type")
+    if kind == "json_schema" or (kind is None and schema.keys() & _RESPONSE_FORMAT_KEYS):
+        raise InvalidInput(field, "looks like a response_format; pass only the JSON Schema inside it")
+    if kind == "function" or (kind in (None, "custom") and schema.keys() & _TOOL_KEYS):  # may be a list
+        reason = "looks like a tool's definition; pass only the JSON Schema in its parameters or input_schema"
+        raise InvalidInput(field, reason)
 
 
 def instruction_for(schema: dict[str, Any]) -> str:

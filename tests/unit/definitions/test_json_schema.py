@@ -4,8 +4,16 @@ import json
 
 import pytest
 
-from wsaios.definitions.json_schema import WRAPPER_KEY, Mismatch, compile_schema, parse_answer, schema_fields
+from wsaios.definitions.json_schema import (
+    WRAPPER_KEY,
+    Mismatch,
+    check_schema,
+    compile_schema,
+    parse_answer,
+    schema_fields,
+)
 from wsaios.inference.formats.response_format import response_formats
+from wsaios.kernel.errors import InvalidInput
 
 SCHEMA = {"type": "object", "required": ["a"]}
 
@@ -166,3 +174,27 @@ def test_answer_beyond_the_nesting_limit_is_a_mismatch_on_every_python():
 def test_brackets_in_strings_do_not_count_as_nesting():
     answer = {"a": "[" * 2000}
     assert parse_answer(json.dumps(answer), SCHEMA, cut_off=False) == answer
+
+
+INNER = {"type": "object", "properties": {"total": {"type": "number"}}}
+
+
+@pytest.mark.parametrize(
+    "wrapper",
+    [
+        {"name": "bill", "parameters": INNER},
+        {"type": "function", "function": {"name": "bill", "parameters": INNER}},
+        {"type": "custom", "name": "bill", "input_schema": INNER},
+        {"name": "bill", "inputSchema": INNER},
+        {"toolSpec": {"name": "bill", "inputSchema": {"json": INNER}}},
+        {"json_schema": {"name": "bill", "schema": INNER}},
+    ],
+)
+def test_an_object_that_only_contains_a_schema_is_refused(wrapper):
+    with pytest.raises(InvalidInput, match="pass only the JSON Schema"):
+        check_schema("schema", wrapper)
+
+
+@pytest.mark.parametrize("schema", [{"properties": {"parameters": INNER}}, {"type": ["object", "null"], "tools": 1}])
+def test_a_schema_may_use_the_words_of_a_tools_definition(schema):
+    assert check_schema("schema", schema) == schema
