@@ -32,7 +32,7 @@ def _waits(client: Client, run_id: str, steps: Sequence[StepView], prefix: str, 
     for step in (step for step in steps if step.ended_at is None):
         path = prefix + step.id
         if step.state == "waiting":
-            send = f"wsaios workflow signal {run_id} {shell.quote(step.event)}{at}"
+            send = f"wsaios workflow signal {run_id} {shell.quote(step.event)} --step {step.id}{at}"
             yield f"{path} waits for the event {step.event!r}; to send it: {send}"
         if step.began_at is not None:
             for task_id in (step.task,) if step.task else step.unfinished_tasks:

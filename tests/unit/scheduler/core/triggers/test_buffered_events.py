@@ -13,7 +13,7 @@ from wsaios.scheduler.core.workflows.live_run import ResultCache
 from wsaios.sdk.workflows import Workflow
 
 
-def asks(filter_: str = "", **wait_for: Any) -> Workflow:
+def asks(filter_: str = "true", **wait_for: Any) -> Workflow:
     """Works, and then waits for two approvals, one after the other."""
     flow = Workflow("asks", output="${[steps.one.result, steps.two.result]}")
     flow.step("first", handler="echo")
@@ -64,7 +64,7 @@ def test_of_steps_that_wait_the_one_that_has_waited_longest_takes_what_is_sent_t
     flow = Workflow("both")
     flow.step("first", handler="echo")
     flow.step("a", wait_for={"event": "go"}, depends_on="first")
-    flow.step("b", wait_for={"event": "go"})
+    flow.step("b", wait_for={"event": "go", "filter": "true"})
     run = alarm.start(flow)
     alarm.now_us += 1000
     alarm.end()
@@ -73,6 +73,27 @@ def test_of_steps_that_wait_the_one_that_has_waited_longest_takes_what_is_sent_t
     alarm.restart(1000)
     assert send(alarm, run, "2") == 1
     assert (only(alarm).state, kept(alarm)) == (6, 0)
+
+
+@pytest.mark.parametrize("wait_for", [{"event": "go"}, {"event": "go", "filter": "event.data > 0"}])
+def test_an_event_must_name_one_of_the_steps_that_wait_alike_also_after_the_first(wait_for: Any) -> None:
+    alarm = Alarm()
+    flow = Workflow("pays", output="${[steps.manager.result, steps.finance.result]}")
+    flow.step("manager", wait_for=wait_for)
+    flow.step("finance", wait_for=wait_for, depends_on="manager")
+    run = alarm.start(flow)
+    for data, step in (("1", "manager"), ("2", "finance")):
+        assert "the steps 'manager', 'finance' wait for 'go'" in str(send(alarm, run, "9"))
+        assert send(alarm, run, data, step=step) == 1
+    assert only(alarm).output == "[1,2]"
+
+
+def test_a_step_that_was_skipped_needs_no_telling_apart() -> None:
+    alarm = Alarm()
+    flow = Workflow("either")
+    flow.step("manager", wait_for={"event": "go"}, when="false")
+    flow.step("director", wait_for={"event": "go"})
+    assert send(alarm, alarm.start(flow), "1") == 1
 
 
 def test_an_event_for_a_step_is_kept_for_that_step() -> None:
