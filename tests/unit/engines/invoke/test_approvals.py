@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Literal, TypedDict
+from uuid import UUID, uuid4
 
 import msgspec
 import pytest
-from pydantic import BaseModel, RootModel
+from pydantic import BaseModel, Field, RootModel
 
 from wsaios.engines.invoke.durable.replay.approvals import PendingApprovals, is_outdated, shown_by
 from wsaios.engines.invoke.durable.replay.set_order import with_sorted_sets
@@ -25,7 +26,7 @@ class Verdict(BaseModel):
 
 
 def answered(name="approval", show=None, data=None):
-    step = StepRecord(name, "wait_for", "succeeded", result=msgspec.json.encode(data))
+    step = StepRecord(name, "wait_for", "succeeded", result=msgspec.json.encode(data), typed=True)
     step.fingerprint = shown_by(show).fingerprint
     return step
 
@@ -79,9 +80,50 @@ def test_a_replay_discards_the_unanswered_waits_and_the_later_ones_that_showed_t
         ({"approved": True}, Any, {"approved": True}, True),
         ({"approved": False}, bool, False, False),
         (True, bool, True, True),
+        ({"approved": False}, bool | None, False, False),
         ({"approved": False}, Verdict, Verdict(approved=False), True),
     ],
 )
 def test_a_rejection_is_false_unless_it_has_the_users_own_type(data, kind, value, is_true):
     decoded = data_of("approval", answered(data=data), kind)
     assert (decoded, bool(decoded)) == (value, is_true)
+
+
+@dataclass
+class Review:
+    amount: int = 0
+
+
+class Stamped(BaseModel):
+    id: UUID = Field(default_factory=uuid4)
+
+
+class Aliased(Stamped):
+    ok: bool = Field(alias="approved")
+
+
+class Comment(TypedDict, total=False):
+    text: str
+
+
+class Declined(BaseModel):
+    approved: Literal[False]
+
+
+@pytest.mark.parametrize("kind", [Review, Review | None, Stamped])
+def test_a_rejection_is_refused_by_a_type_that_reads_it_as_an_approval(kind):
+    data_of("approval", answered(data={"approved": True}), kind)
+    rejection = answered(data={"approved": False})
+    with pytest.raises(ValueError, match="add the field approved"):
+        data_of("approval", rejection, kind)
+    rejection.typed = False  # as 0.16.0 stored it
+    assert data_of("approval", rejection, kind) is not None
+
+
+@pytest.mark.parametrize("kind", [Aliased, Declined, Declined | Stamped])
+def test_a_rejection_reaches_a_type_that_can_express_it(kind):
+    assert type(data_of("approval", answered(data={"approved": False}), kind)) in {Aliased, Declined}
+
+
+def test_a_typed_dict_keeps_the_rejection_without_declaring_it():
+    assert data_of("approval", answered(data={"approved": False}), Comment) == {"approved": False}
