@@ -75,9 +75,10 @@ async def test_a_later_stage_does_not_get_it(service):
 
 
 async def test_a_step_fails_without_a_retry_but_other_callers_get_the_text(service):
-    async def ask(context: Context):
-        one = await context.call("one", "model/chat", {"prompt": "milk"})
-        return [one, *await context.call_many("many", "model/chat", [{"prompt": "milk"}])]
+    async def ask(context: Context, arguments: dict, many: bool = False):
+        if many:
+            return await context.call_many("many", "model/chat", [arguments])
+        return await context.call("one", "model/chat", arguments)
 
     scheduler = Scheduler(LEDGER)
     scheduler.add_model("chat", "openai", model="small")
@@ -88,4 +89,18 @@ async def test_a_step_fails_without_a_retry_but_other_callers_get_the_text(servi
             await (await scheduler.run_workflow(flow)).result()
         assert service.prompts == ["milk"]
         assert await (await scheduler.submit("model/chat", {"prompt": "milk"})).result() == "Half of"
-        assert await (await scheduler.submit("ask")).result() == ["Half of", "Half of"]
+        for many in (False, True):
+            task = await scheduler.submit("ask", {"arguments": {"prompt": "milk"}, "many": many})
+            with pytest.raises(errors.TaskFailed, match=r"cut off.*max_tokens"):
+                await task.result()
+        assert service.prompts == ["milk"] * 4
+        limited = {"prompt": "milk", "params": {"max_tokens": 2}}
+        assert await (await scheduler.submit("ask", {"arguments": limited})).result() == "Half of"
+        # Durable clients send whole requests, and read the finish reason themselves.
+        request = {"url": "/v1/chat/completions", "body": {"messages": [{"role": "user", "content": "milk"}]}}
+        response = await (await scheduler.submit("ask", {"arguments": request})).result()
+        assert response["choices"][0]["finish_reason"] == "length"
+
+        service.reset()
+        await scheduler.replay(task.id)
+        assert await task.result() == ["MILK"]
