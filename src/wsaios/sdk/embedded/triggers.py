@@ -1,5 +1,7 @@
 """The `Scheduler` methods that declare triggers in code."""
 
+import os
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from datetime import datetime
@@ -14,12 +16,26 @@ from wsaios.sdk.embedded.loop_binding import LoopBinding
 from wsaios.sdk.triggers import Declarations
 
 
+def program_name(module: str | None) -> str:
+    """Return the name of an application that runs its own scheduler: its main script, and the scheduler's `module`.
+
+    The module tells apart the applications that one script starts, such as uvicorn. Without a script there is no name.
+    """
+    script = getattr(sys.modules["__main__"], "__file__", None)
+    if not script or script == "<stdin>":
+        return ""
+    # A child of multiprocessing imports the script under another name.
+    module = "__main__" if module == "__mp_main__" else module
+    # Links are not resolved, so the name survives a deploy that points `current` at a new folder.
+    return f"{os.path.abspath(script)}:{module}"  # noqa: PTH100
+
+
 class TriggerDeclarations(ABC):
     """Provides `cron`, `at`, `on_event` and `on_change` for `Scheduler`.
 
     A trigger in code is declared again at every start. It is identified by its name, so it keeps its progress and picks
-    up any changes. An application's workers stop a trigger that its code no longer declares. If you run the scheduler
-    yourself, it goes on firing until `triggers.remove`.
+    up any changes. A trigger stops when the application that declared it starts without declaring it. One that you
+    declare while the scheduler runs goes on firing until `triggers.remove`.
     """
 
     home: LoopBinding

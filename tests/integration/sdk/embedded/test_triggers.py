@@ -267,34 +267,29 @@ async def test_what_was_due_under_an_old_declaration_fires_as_the_code_declares_
         assert await results(scheduler, "renamed", "hears") == ["new", "new"]
 
 
-@pytest.mark.parametrize("expression, warns", [("0 3 * * *", True), ("0 4 * * *", False)])
-async def test_a_renamed_trigger_is_reported_but_another_programs_is_not(tmp_path, capsys, expression, warns):
-    for name, schedule in (("old", "0 3 * * *"), ("new", expression)):
-        scheduler = Scheduler(str(tmp_path / "work.db"))
-        scheduler.add_handler("report", lambda: None)
-        scheduler.cron(schedule, "report", name=name)
-        async with scheduler:
-            await scheduler.flush()
-    assert ("wsaios trigger remove old" in capsys.readouterr().err) is warns
+@pytest.mark.parametrize(
+    "script, module, state",
+    [
+        ("shop/../shop/main.py", "__main__", "stopped"),
+        ("shop/main.py", "__mp_main__", "stopped"),
+        ("shop/main.py", "blog", "active"),
+        ("blog/main.py", "__main__", "active"),
+        (None, "__main__", "active"),
+    ],
+)
+async def test_a_program_stops_only_the_triggers_that_it_has_dropped(tmp_path, monkeypatch, script, module, state):
+    def created_in(script, module):
+        monkeypatch.setattr("__main__.__file__", script, raising=False)
+        with monkeypatch.context() as patch:
+            patch.setitem(globals(), "__name__", module)
+            return (lambda: Scheduler(str(tmp_path / "work.db")))()  # noqa: PLC3002  # a new function takes that name
 
-
-@pytest.mark.parametrize("names, warns", [(["new"], True), (["old", "new"], False)])
-async def test_a_rename_is_reported_if_triggers_are_declared_after_the_start(tmp_path, capsys, names, warns):
-    for declared in (["old"], names):
-        async with Scheduler(str(tmp_path / "work.db")) as scheduler:
-            scheduler.add_handler("report", lambda: None)
-            for name in declared:
-                scheduler.cron("0 3 * * *", "report", name=name)
-            await scheduler.triggers.get(declared[-1])
-    assert ("wsaios trigger remove old" in capsys.readouterr().err) is warns
-
-
-@pytest.mark.parametrize("argument, warns", [("${trigger.name}", False), ("${trigger.key}", True)])
-async def test_triggers_that_pass_their_own_names_are_not_duplicates(tmp_path, capsys, argument, warns):
-    for name in ("eu", "us"):
-        scheduler = Scheduler(str(tmp_path / "work.db"))
-        scheduler.add_handler("sync", lambda value: value)
-        scheduler.cron("0 3 * * *", "sync", {"value": argument}, name=name)
-        async with scheduler:
-            await scheduler.flush()
-    assert ("wsaios trigger remove eu" in capsys.readouterr().err) is warns
+    first = created_in("shop/main.py", "__main__")
+    first.cron("0 3 * * *", "report", name="dropped")
+    first.add_handler("report", lambda: None)
+    async with first:
+        first.cron("0 4 * * *", "report", name="added later")
+        await first.triggers.get("added later")
+    async with created_in(script, module) as second:
+        assert (await second.triggers.get("dropped")).state == state
+        assert (await second.triggers.get("added later")).state == "active"
