@@ -40,6 +40,7 @@ class PreparedStep:
         filter_reads: the subset that its event filter reads.
         error_reads: the subset whose `error` it reads.
         expressions: all its expressions.
+        conditions: its `when`, and the filter of its `wait_for`.
         batch: its options, if its elements run as a batch.
     """
 
@@ -78,6 +79,7 @@ class PreparedStep:
             self._of_each += self.batch.row_expressions()
             filled_in += self.batch.expressions()
         self.expressions = [*alone, *filled_in]
+        self.conditions = [expression for expression in (self._when, self._filter) if expression is not None]
         self._filled_in = filled_in
         self.argument_reads = reads(filled_in)
         self.filter_reads = reads([] if self._filter is None else [self._filter])

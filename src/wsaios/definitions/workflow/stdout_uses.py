@@ -1,11 +1,10 @@
-"""Find where a definition uses the standard output of its commands."""
+"""Find where a definition uses the output of its commands."""
 
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from wsaios.definitions.workflow.definition import Step
-from wsaios.definitions.workflow.prepared import reads
 from wsaios.kernel.expression import Expression
 from wsaios.kernel.tasks.task import MODEL
 from wsaios.kernel.workflows.run import WHOLE
@@ -13,8 +12,8 @@ from wsaios.kernel.workflows.run import WHOLE
 _QUOTED_KEY: Final = re.compile(r"""\[["']([\w-]+)["']\]""")
 _RESULT: Final = re.compile(r"steps\.([\w-]+)\.result")
 _STDOUT: Final = re.compile(_RESULT.pattern + r"(?:\[(index|\d+)\])?\.stdout")
-_INCLUDES_STDOUT: Final = re.compile(r"\bstdout\b|^steps\.[\w-]+$|\b(?:result(?:\[\w+\])?|item)(?![\w.\[!=])")
-"""Matches an expression that names `stdout`, or that passes on a whole result."""
+_COUNT_OF_RESULTS: Final = re.compile(rf"size\({_RESULT.pattern}\)")
+_WHOLE_RESULT: Final = re.compile(r"^steps\.[\w-]+$|\b(?:result(?:\[\w+\])?|item)(?![\w.\[!=])")
 ArgumentPath = tuple[str | int, ...]
 
 
@@ -57,20 +56,29 @@ def step_of_result(source: str) -> str | None:
     return match[1] if match else None
 
 
-def sources_reading(step_id: str, expressions: Sequence[Expression], foreach: str) -> list[str]:
-    """Return the sources of the expressions that read a step, by its id or as the `item` of `foreach`."""
-    over_step = any(expression.source == foreach and step_id in reads([expression]) for expression in expressions)
+def sources_reading(
+    step_id: str, field: str, expressions: Sequence[Expression], foreach: str, *, or_whole: bool = False
+) -> list[str]:
+    """Return the sources of the expressions that read a field of a command's result, also as the `item` of `foreach`.
+
+    With `or_whole`, those that pass on a whole result count too.
+    """
+    result = ("steps", step_id, "result")
+    lists = (expression for expression in expressions if expression.source == foreach)
+    items_are_results = ".map(" not in _dotted(foreach) and any(
+        reference.path == result for expression in lists for reference in expression.references
+    )
     sources = []
     for expression in expressions:
-        of_item = any(reference.path[0] == "item" for reference in expression.references)
-        if step_id in reads([expression]) or (over_step and of_item):
+        paths = {reference.path for reference in expression.references}
+        if items_are_results:
+            paths |= {(*result, *path[1:]) for path in paths if path[0] == "item"}
+        # A path ends at a subscript or a macro, so only the text shows what is read after that.
+        dotted = _COUNT_OF_RESULTS.sub("", _dotted(expression.source))
+        has_field = f".{field}" in dotted or (or_whole and _WHOLE_RESULT.search(dotted))
+        if any(path[:4] == (*result, field) or (has_field and path in {result, result[:2]}) for path in paths):
             sources.append(expression.source)
     return sources
-
-
-def includes_stdout(source: str) -> bool:
-    """Return whether an expression that reads a command's result may depend on its standard output."""
-    return bool(_INCLUDES_STDOUT.search(_dotted(source)))
 
 
 def _single_expressions(path: ArgumentPath, value: Any) -> Iterator[tuple[ArgumentPath, str]]:

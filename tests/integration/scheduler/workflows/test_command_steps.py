@@ -157,7 +157,8 @@ async def test_a_definition_without_imports_has_no_commands(scheduler):
 
 
 STDOUT = "${steps['ex-port'].result.stdout}"
-CUT = "stdout was cut"
+CUT = "only the last 64 KiB of the std... of step 'ex-port'"
+EXPECTS_CUT = "steps['ex-port'].result.truncated"
 
 
 def after_export(lines, **reader):
@@ -173,18 +174,16 @@ async def lengths(texts):
     return [len(text) for text in texts]
 
 
-async def test_stdin_gets_all_of_a_long_output(scheduler, capsys):
+async def test_stdin_gets_all_of_a_long_output(scheduler):
     result = await result_of(scheduler, after_export(100_000, command=["wc", "-l"], stdin=STDOUT))
     assert int(result["stdout"]) == 100_000
-    assert CUT not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("lines, length", [(30_000, len(numbers(30_000))), (150_000, 65_536), (300_000, 65_536)])
-async def test_only_an_exact_argument_that_fits_a_result_is_whole(scheduler, capsys, lines, length):
+async def test_only_an_exact_argument_that_fits_a_result_is_whole(scheduler, lines, length):
     scheduler.add_handler("lengths", lengths)
-    definition = after_export(lines, handler="lengths", args={"texts": [STDOUT, f">{STDOUT}"]})
+    definition = after_export(lines, handler="lengths", args={"texts": [STDOUT, f">{STDOUT}"]}, when=EXPECTS_CUT)
     assert await result_of(scheduler, definition) == [length, 65_537]
-    assert capsys.readouterr().err.count(CUT) == 1
 
 
 @pytest.mark.slow
@@ -195,19 +194,19 @@ async def test_outputs_that_are_kept_for_a_stdin_change_nothing_for_a_function(s
     for name, log in logs.items():
         flow.step(name, command=[sys.executable, "-Ic", "print('.' * 11_999_999)"])
         flow.step(f"count_{name}", command=["wc", "-c"], stdin=log, depends_on=name)
-    flow.step("lengths", handler="lengths", args={"texts": list(logs.values())}, depends_on=list(logs))
+    cut = " && ".join(f"steps.{name}.result.truncated" for name in logs)
+    flow.step("lengths", handler="lengths", args={"texts": list(logs.values())}, depends_on=list(logs), when=cut)
     results = await result_of(scheduler, flow)
     assert results.pop("lengths") == [65_536] * 3
     assert [int(result["stdout"]) for result in results.values()] == [12_000_000] * 3
 
 
 @pytest.mark.parametrize("stdin", ["${item.stdout}", "${ steps.a.result[index].stdout }"])
-async def test_each_element_gets_its_own_long_output(scheduler, capsys, stdin):
+async def test_each_element_gets_its_own_long_output(scheduler, stdin):
     flow = Workflow("w", output="${steps.b.result.map(r, r.stdout)}")
     flow.step("a", command=["seq", "${item}", "30000"], foreach="[1, 2, 29999]")
     flow.step("b", command=["head", "-n1"], stdin=stdin, foreach="steps.a.result", depends_on=["a"])
     assert await result_of(scheduler, flow) == ["1\n", "2\n", "29999\n"]
-    assert CUT not in capsys.readouterr().err
 
 
 async def test_stdin_beyond_the_limit_fails_unless_the_definition_reads_truncated(scheduler, tmp_path, monkeypatch):
@@ -220,11 +219,52 @@ async def test_stdin_beyond_the_limit_fails_unless_the_definition_reads_truncate
     assert (tmp_path / "loaded").read_text() == numbers(300_000)[-65_536:]
 
 
-@pytest.mark.parametrize("read, warnings", [("stdout.startsWith('1\\n2\\n')", 1), ("exit_code != 0", 0)])
-async def test_a_step_that_is_skipped_because_of_a_cut_output_warns(scheduler, capsys, read, warnings):
-    definition = after_export(30_000, command=["echo", STDOUT], when=f"steps['ex-port'].result.{read}")
-    assert await result_of(scheduler, definition) is None
-    assert capsys.readouterr().err.count(CUT) == warnings
+@pytest.mark.parametrize(
+    "reader",
+    [
+        {"command": ["true"], "when": f"!{STDOUT[2:-1]}.contains('ERROR')"},
+        {"wait_for": {"event": "go", "filter": f"{STDOUT[2:-1]}.contains(event.data)"}},
+        {"command": ["echo", STDOUT]},
+        {"command": ["echo", "${item}"], "foreach": f"[{STDOUT[2:-1]}.size()]"},
+        {"handler": "lengths", "args": {"texts": [STDOUT]}},
+        {"handler": "lengths", "args": {"texts": "${steps['ex-port'].result}"}},
+    ],
+)
+async def test_a_step_that_would_get_only_the_end_of_an_output_fails(scheduler, reader):
+    scheduler.add_handler("lengths", lengths)
+    with pytest.raises(RunFailed, match=CUT):
+        await result_of(scheduler, after_export(300_000, **reader))
+
+
+async def test_a_runs_output_gets_the_end_only_beside_its_mark(scheduler):
+    definition = after_export(30_000, command=["true"])
+    with pytest.raises(RunFailed, match=CUT):
+        await result_of(scheduler, definition | {"output": STDOUT})
+    assert (await result_of(scheduler, definition | {"output": "${steps['ex-port'].result}"}))["truncated"]
+
+
+async def test_a_long_stderr_stops_only_what_reads_it(scheduler):
+    definition = after_export(0, command=["echo", STDOUT, "${steps['ex-port'].result}"])
+    definition["steps"][0]["command"] = ["sh", "-c", "seq 14000 >&2"]
+    assert (await result_of(scheduler, definition))["exit_code"] == 0
+    definition["steps"][1]["when"] = "!steps['ex-port'].result.stderr.contains('ERROR')"
+    with pytest.raises(RunFailed, match=CUT):
+        await result_of(scheduler, definition)
+
+
+async def test_a_long_output_stops_no_step_that_reads_something_else(scheduler):
+    flow = Workflow("w", output="${steps.c.result.map(r, r.stdout)}")
+    flow.step("one", command=["seq", "30000"])
+    flow.step("each", command=["seq", "${item}"], foreach="[30000]")
+    flow.step("short", command=["echo", "ok"])
+    flow.step(
+        "c",
+        command=["echo", "${item}", "${size(steps.each.result)}"],
+        foreach="steps.each.result.map(r, r.exit_code)",
+        when="steps.one.result.exit_code == 0 && steps.short.result.stdout != ''",
+        depends_on=["one", "each", "short"],
+    )
+    assert await result_of(scheduler, flow) == ["0 1\n"]
 
 
 async def test_a_model_gets_the_end_of_an_output_only_if_the_definition_reads_truncated(scheduler):
@@ -237,13 +277,11 @@ async def test_a_model_gets_the_end_of_an_output_only_if_the_definition_reads_tr
 
     scheduler.add_model("reader", Model())
     definition = after_export(30_000, model="reader", args={"prompt": f"Read {STDOUT}"})
-    with pytest.raises(RunFailed, match="only the last 64 KiB of the output of step 'ex-port'"):
+    with pytest.raises(RunFailed, match=CUT):
         await result_of(scheduler, definition)
     assert prompts == []
     assert await result_of(scheduler, definition | {"output": "${steps['ex-port'].result.truncated}"}) is True
     assert prompts == ["Read " + numbers(30_000)[-65_536:]]
-    only_condition = after_export(30_000, model="reader", args={"prompt": "Hi"}, when=f"{STDOUT[2:-1]} != ''")
-    assert await result_of(scheduler, only_condition) == "read"
 
 
 async def log_of(scheduler, run):
