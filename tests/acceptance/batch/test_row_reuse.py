@@ -12,6 +12,7 @@ from tests.acceptance.batch.row_jobs import CONFIG, FUNCTIONS, prompt_of, row_jo
 from tests.acceptance.model_service import chat
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
+WITH_LIMIT = CONFIG.replace('"first"', '"first"\nparams = {max_tokens = 100}')
 
 
 @pytest.fixture
@@ -119,7 +120,22 @@ def test_the_answers_of_a_killed_run_are_reused_by_a_changed_one(job):
     assert job.service.prompts.count("Draft a") == 1
 
 
+@pytest.mark.parametrize("function", ["reply", "reply_with_many"])
+def test_a_call_that_ends_at_the_servers_limit_fails_its_row_until_that_is_retried(job, function):
+    job.folder.write("wsaios.toml", CONFIG.replace('"first"', '"first"\ncache = true'))
+    job.override = lambda _: chat("half", "length")
+    job.rows("a")
+    job.run(function, status=1)
+    assert "max_tokens" in job.output
+    assert "truncated:" not in job.output
+    assert "--param" not in job.output
+    assert job.run(function, "--overwrite", "--limit", "1", status=1) == 0
+    job.override = lambda _: None
+    assert job.run(function, "--retry-failed", "--limit", "1") > 0
+
+
 def test_cut_off_answers_are_counted_also_when_they_are_reused(job):
+    job.folder.write("wsaios.toml", WITH_LIMIT)
     job.override = lambda request: chat("half", "length") if prompt_of(request) == "Draft a" else None
     job.rows("a", "b")
     job.run("reply")
@@ -190,6 +206,7 @@ def test_ask_again_replaces_an_answer_although_the_step_around_it_has_started_ag
 
 @pytest.mark.parametrize("function, cut_calls", [("score", 1), ("grade_with_many", 2)])
 def test_an_answer_that_was_cut_off_is_not_counted_once_it_has_been_replaced(job, function, cut_calls):
+    job.folder.write("wsaios.toml", WITH_LIMIT)
     job.options = ("--max-attempts", "1", "--json")
     job.override = lambda request: None if prompt_of(request) == "Draft a" else chat("[", "length")
     job.rows("a")

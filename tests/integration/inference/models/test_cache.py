@@ -93,8 +93,8 @@ async def test_an_answer_expires(scheduler, service):
 
 async def test_a_cached_answer_is_still_marked_as_cut_off(scheduler, service):
     service.script = lambda _: chat("TE", "length")
-    await ask(scheduler)
-    task = await scheduler.submit("model/small", {"prompt": "tea"})
-    await scheduler.result(task)
+    for _ in range(2):
+        task = await scheduler.submit("model/small", {"prompt": "tea", "params": {"max_tokens": 1}})
+        await scheduler.result(task)
     usage = (await scheduler.status(task)).usage
     assert (usage.truncated, usage.tokens, len(service.requests)) == (1, 0, 1)

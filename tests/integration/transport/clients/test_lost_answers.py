@@ -119,7 +119,7 @@ async def test_an_event_whose_answer_is_lost_is_taken_once(
 ) -> None:
     flow = Workflow("asks", output="${[steps.one.result, steps.two.result]}")
     flow.step("first", wait_for={"event": "begin"})
-    flow.step("one", wait_for={"event": "approved"}, depends_on="first" if early else ())
+    flow.step("one", wait_for={"event": "approved", "filter": "event.data > 0"}, depends_on="first" if early else ())
     flow.step("two", wait_for={"event": "approved"}, depends_on="one")
     async with Proxy(ledger) as proxy:
         run = await client.run_workflow(flow)

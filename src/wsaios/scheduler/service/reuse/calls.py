@@ -87,12 +87,17 @@ def _replaced_calls(reads: Reads, calls: Calls) -> dict[int, int]:
 
 
 def _truncated_calls(reads: Reads, entries: Sequence[IndexEntry], replaces: Mapping[int, int]) -> set[int]:
-    """Return the calls that these entries replace, and whose answers were cut off."""
+    """Return the calls that these entries replace, and whose results were cut off. A call that failed has none."""
     rejected = tuple(replaces[entry.task] for entry in entries if entry.task in replaces)
     if not rejected:
         return set()
     stored = reads.asked(EntriesOfRows(entries[0].batch, entries[0].handler, rejected)).entries
-    return {entry.task for entry in stored if entry.completion is not None and entry.completion.truncated}
+    completions = {entry.task: entry.completion for entry in stored if entry.completion is not None}
+    return {
+        task
+        for task, completion in completions.items()
+        if completion.truncated and not (completion.origin and completion.origin.cut_off)
+    }
 
 
 def _superseded(reads: Reads, origins: Origins, entries: Sequence[IndexEntry]) -> dict[int, list[IndexEntry]]:
