@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from wsaios.definitions.calls import check_name
+from wsaios.kernel.chats.metadata import merged_metadata
 from wsaios.kernel.chats.records import order_key_of
 from wsaios.kernel.chats.turns import MAX_FILES, MAX_FILES_BYTES, MAX_TEXT_BYTES, MEDIA_TYPES, NewMessage
+from wsaios.kernel.codec.json_value import checked
 from wsaios.kernel.codec.media import media_type
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.storage import blobs
@@ -47,11 +49,20 @@ def check_message(message: NewMessage) -> None:
         raise InvalidInput("text", "a message needs a text or a file")
     if (size_bytes := len(message.text.encode())) > MAX_TEXT_BYTES:
         raise InvalidInput("text", f"it has {size_bytes:,} bytes, and the limit is {MAX_TEXT_BYTES:,}")
+    merged_metadata({}, message.metadata)
     check_file_sizes([file.size_bytes for file in message.files])
     for file in message.files:
         check_name("the name of a file", file.name)
         if file.media_type not in MEDIA_TYPES or not re.fullmatch(blobs.NAME, file.blob_name):
             raise _unsupported(file.name)
+
+
+def check_metadata(values: object) -> dict[str, Any]:
+    """Return values for the metadata of a chat or a turn as plain JSON. Raises `InvalidInput`."""
+    plain = checked(dict(values), "metadata") if isinstance(values, Mapping) else None
+    if not isinstance(plain, dict):
+        raise InvalidInput("metadata", f"must be a dict, not {type(values).__name__}")
+    return plain
 
 
 def media_type_of(name: str, content: bytes) -> str:

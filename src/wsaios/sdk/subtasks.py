@@ -11,7 +11,7 @@ import msgspec
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.kernel.costs.accounts import LINEAGE
 from wsaios.kernel.tasks.task import DEFAULT_TENANT
-from wsaios.scheduler.requests import SendMessage
+from wsaios.scheduler.requests import SendMessage, SignalTask, TaskSteps
 from wsaios.scheduler.service.accounts import CallOf
 from wsaios.sdk.identifiers import Rows
 
@@ -57,6 +57,8 @@ class Subtasks:
 
     def for_chat(self, request: Any) -> Any:
         """Give a chat's request the call's tenant unless it names one, and a new turn the call as its parent."""
+        if isinstance(request, SignalTask | TaskSteps):
+            return request
         request = msgspec.structs.replace(request, tenant=request.tenant or self.tenant())
         if not isinstance(request, SendMessage):
             return request

@@ -231,7 +231,7 @@ class Subtotal(msgspec.Struct, frozen=True, array_like=True):
 
 
 QUOTA_USED_UP: Final = "QuotaUsedUp"
-"""The failure kind of an online call that did not start, because nothing was left of its tenant's quota."""
+"""The failure kind of an online call, or a call of a chat, for which nothing was left of its tenant's quota."""
 
 
 class Cap(msgspec.Struct, frozen=True):

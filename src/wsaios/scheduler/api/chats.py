@@ -48,6 +48,21 @@ async def last_turns(ask: Ask, tenant: str, chat: str, last: int = requests.MAX_
     return [turn for turns in reversed(pages) for turn in turns]
 
 
+async def turn_of(ask: Ask, tenant: str, chat: str, task: int) -> ChatTurn | None:
+    """Return the turn with this id, even if a later one has replaced it."""
+    before = min(task + 1, requests.MAX_NUMBER)
+    turns = decode_turns(await ask(requests.ChatTurns(tenant, chat, before, 1))).items
+    return next((turn for turn in turns if decode(turn.task) == task), None)
+
+
+async def find_turn(ask: Ask, tenant: str, chat: str, matches: Callable[[ChatTurn], bool]) -> ChatTurn | None:
+    """Return the latest turn that matches. That is usually the chat's last one, so the first page has only it."""
+    page = decode_turns(await ask(requests.ChatTurns(tenant, chat, 0, 1)))
+    while (turn := next(filter(matches, reversed(page.items)), None)) is None and page.next is not None:
+        page = decode_turns(await ask(requests.ChatTurns(tenant, chat, decode(page.next), _PAGE)))
+    return turn
+
+
 async def latest_chats(ask: Ask, tenant: str, limit: int) -> list[ChatInfo]:
     """Return the chats of a tenant, or of all tenants, that have the latest messages, newest first."""
     chats: list[ChatInfo] = []

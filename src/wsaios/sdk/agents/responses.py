@@ -14,7 +14,7 @@ from wsaios.inference.messages_api.errors import error_type
 from wsaios.inference.messages_api.from_chat import TranslatedAnswer
 from wsaios.inference.messages_api.native_answer import NativeAnswer
 from wsaios.kernel.errors import TaskFailed
-from wsaios.kernel.functions.durable import MAX_COST_REACHED
+from wsaios.kernel.functions.durable import OVER_BUDGET
 from wsaios.kernel.models.response_echo import with_echo
 from wsaios.sdk.agents.http_library import httpx
 from wsaios.sdk.agents.request_parts import digest
@@ -70,7 +70,7 @@ def failure_response(sent: httpx.Request, error: Exception) -> httpx.Response:
     """
     if not isinstance(error, TaskFailed):
         status, document = error_response(type(error).__name__, str(error), "")
-    elif error.kind == MAX_COST_REACHED:
+    elif error.kind in OVER_BUDGET:
         status, document = error_response("InvalidRequest", str(error), "")
     else:
         status, document = error_response(error.kind, error.message, error.traceback)

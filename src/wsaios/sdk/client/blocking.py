@@ -28,6 +28,9 @@ class Runner(Protocol):
     def iterate[R](self, items: AsyncGenerator[R]) -> Iterator[R]:
         """Iterate over an async generator, blocking for each item."""
 
+    async def run_async[R](self, awaitable: Awaitable[R]) -> R:
+        """Like `run`, for a caller on another event loop, which isn't blocked."""
+
 
 class _ProcessLoop:
     """The background loop and thread of one process."""
@@ -84,6 +87,13 @@ class LoopThread:
             if not self._stopped and current is self._current:
                 self.run(items.aclose())
 
+    async def run_async[R](self, awaitable: Awaitable[R]) -> R:
+        """Like `run`, for a caller on another event loop, which isn't blocked. Cancelling it cancels the awaitable."""
+        current = self._current
+        with current.lock:
+            future = asyncio.run_coroutine_threadsafe(_awaited(awaitable), self._started_loop(current))
+        return await asyncio.wrap_future(future)
+
     def stop(self, last: Callable[[], Awaitable[None]]) -> None:
         """Await `last` on the loop, then stop the loop. Safe to call twice."""
         current = self._current
@@ -118,17 +128,19 @@ class LoopThread:
     def _schedule[R](self, awaitable: Awaitable[R]) -> _Call[R]:
         current = self._current
         with current.lock:
-            if self._stopped:
-                raise _closed()
-            if current.loop is None:
-                # gevent may have patched the process after this object was created.
-                current.loop = GreenletLoop() if is_patched() else self._new_loop()
-                current.thread = threading.Thread(
-                    target=_serve, args=(current.loop,), name="wsaios-client", daemon=True
-                )
-                current.thread.start()
             # Schedule under the lock, so that a loop being stopped still starts this call and then cancels it.
-            return _Call(awaitable, current.loop)
+            return _Call(awaitable, self._started_loop(current))
+
+    def _started_loop(self, current: _ProcessLoop) -> asyncio.AbstractEventLoop:
+        """Return the loop, and start it if necessary. The caller holds the lock."""
+        if self._stopped:
+            raise _closed()
+        if current.loop is None:
+            # gevent may have patched the process after this object was created.
+            current.loop = GreenletLoop() if is_patched() else self._new_loop()
+            current.thread = threading.Thread(target=_serve, args=(current.loop,), name="wsaios-client", daemon=True)
+            current.thread.start()
+        return current.loop
 
 
 class _Call[R]:

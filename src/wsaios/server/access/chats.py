@@ -28,9 +28,15 @@ async def send(caller: Caller, request: requests.SendMessage) -> int:
     tenant = _scoped(caller, request).tenant
     options = call_options(caller, request.handler, {**continued(request.options), "tenant": tenant})
     checked = replace(request, tenant=tenant, options=options, token=caller.token(request.token))
-    task_id = await caller.quotas.charge(tenant, 1, len(request.message.text.encode()), caller.forward, checked)
+    task_id = await caller.quotas.charge(tenant, 1, request.message.size_bytes, caller.forward, checked)
     caller.remember("task", task_id)
     return task_id
+
+
+async def annotate(caller: Caller, request: requests.AnnotateChat) -> None:
+    """Change the metadata of one of the tenant's chats, within its quota."""
+    scoped = _scoped(caller, request)
+    await caller.quotas.charge(scoped.tenant, 0, request.size_bytes, caller.forward, scoped)
 
 
 async def stop(caller: Caller, request: requests.StopChat) -> int:

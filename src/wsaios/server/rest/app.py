@@ -28,6 +28,7 @@ from wsaios.server.rest.routes import (
     batch_trials,
     batch_uploads,
     batches,
+    chat_ui,
     chats,
     config,
     control,
@@ -72,6 +73,7 @@ ROUTES: Final = (
     durable.routes,
     waiting_steps.routes,
     chats.routes,
+    chat_ui.routes,
     *openai_api.OTHER_ROUTES,
 )
 """The routes under /api/v1, /v1 and /v2. They are matched in this order, so the busiest come first."""

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import Final
 
@@ -38,6 +38,13 @@ async def follow_text(call: Call, task: int) -> Response:
     # The shared readers bypass the guard, which hides the text of subtasks and chats from a viewer.
     is_hidden = call.guard.is_viewer and await Inputless(call.guard, None).was_started_by_task(status.id)
     return _EventStream(call, KEEP_ALIVE, _text_events(call, task, status.id, is_hidden=is_hidden))
+
+
+def stream_of(call: Call, events: AsyncGenerator[bytes], headers: Mapping[str, str]) -> Response:
+    """Return a stream of encoded events. Like the others, it ends when its key is revoked or the server stops."""
+    response = _EventStream(call, KEEP_ALIVE, events)
+    response.headers.update(headers)
+    return response
 
 
 async def _update_events(rest: AsyncGenerator[Update | None]) -> AsyncGenerator[bytes]:

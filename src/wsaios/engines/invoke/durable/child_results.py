@@ -10,7 +10,9 @@ from wsaios.engines.invoke.durable.call_status import CallStatus
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.results import as_type
 from wsaios.engines.invoke.durable.step_errors import StepErrors
+from wsaios.engines.invoke.failures import store_kind_as
 from wsaios.kernel.batches.batch_definition import STOPPED
+from wsaios.kernel.costs.usage import QUOTA_USED_UP
 from wsaios.kernel.errors import TaskFailed
 from wsaios.kernel.functions.durable import MAX_COST_REACHED, StepError, StepRecord
 from wsaios.kernel.ids import encode
@@ -85,7 +87,11 @@ class ChildResults:
 
     def _failed(self, step: StepRecord, error: StepError) -> Exception:
         task = encode(step.child if step.kind == "call" and step.child else self._status.task)
-        return self._errors.final(TaskFailed(task, error.state, error.kind, error.message, error.traceback), step.name)
+        failed = TaskFailed(task, error.state, error.kind, error.message, error.traceback)
+        if error.kind == QUOTA_USED_UP:
+            # A page tells its user about this failure, so the turn keeps its kind.
+            store_kind_as(failed, QUOTA_USED_UP)
+        return self._errors.final(failed, step.name)
 
 
 def _row_error(step: StepRecord, row: RowResult, failure: Failure) -> TaskFailed:

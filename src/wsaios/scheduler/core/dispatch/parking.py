@@ -60,7 +60,7 @@ class Parking:
         if verdict.limit_rows == NEVER:
             self._pause_oversized(window)
         elif reason is None:
-            # A quota has failed a gateway request. The tasks behind it get their own verdict.
+            # A quota has failed a gateway request or the call of a chat. The tasks behind it get their own verdict.
             self.has_new_waiter = True
         elif reason is Parked.CONCURRENCY_KEY:
             self._wait_for_key(window)

@@ -42,6 +42,7 @@ from wsaios.scheduler.core.dispatch.spending.online_sizes import OnlineSizes
 from wsaios.scheduler.core.dispatch.spending.spent_quotas import SpentQuotas
 from wsaios.scheduler.core.dispatch.spending.tenant_caps import TenantCaps
 from wsaios.scheduler.core.dispatch.stops import Stops
+from wsaios.scheduler.core.state.chat_messages import is_part_of_turn
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 SILENT_ROWS: Final = 10
@@ -65,7 +66,8 @@ class Caps:
     The work of a tenant that reaches its quota waits.
 
     A quota applies to models, and to other handlers once they have reported usage for any tenant. A gateway request
-    waits only for running calls. If the quota has no room without them, it fails, since its caller is waiting.
+    waits only for running calls. If the quota has no room without them, it fails, since its caller is waiting. For
+    the same reason, the calls of a chat's turn fail once the quota is used up.
 
     Attributes:
         quotas: The cap of each tenant.
@@ -144,7 +146,7 @@ class Caps:
     def rows_allowed(self, window: ShardWindow, most: int) -> tuple[int, Parked | None]:
         """Return how many of `most` rows of a window may start now and, if none may, what it waits for.
 
-        A gateway request that cannot wait is failed instead, and no reason is returned.
+        A gateway request or a call of a chat that cannot wait is failed instead, and no reason is returned.
         """
         shard = window.shard
         reason = Parked.CAP
@@ -164,6 +166,8 @@ class Caps:
             elif account.spent is None or self.meters(shard.handler):
                 budgets.append(self._budget_of(shard.tenant, quota))
                 if account.spent is not None and quota.reached(account.spent):
+                    if self._fail_turns(window):
+                        return 0, None
                     reason = Parked.QUOTA_USED_UP
         if (cap := self._cap_of(shard.batch)) is not None:
             # `uncounted` is set once the cap is known not to work. No row then starts, and `run` stops the batch.
@@ -383,6 +387,15 @@ class Caps:
         self._table.close(task, State.FAILED, reason, failure=Failure(QUOTA_USED_UP, reason))
         self._table.executor.touch(window)
         self._gateway_sizes.forget(window.shard.tenant, task.id)
+
+    def _fail_turns(self, window: ShardWindow) -> bool:
+        """Fail the tasks of a window that a chat waits for, and return whether there were any. Its quota is used up."""
+        tasks = list(filter(is_part_of_turn, window.front(max(1, len(window))))) if not window.shard.batch else []
+        reason = f"the quota of the tenant {window.shard.tenant!r} is used up"
+        for task in tasks:
+            self._table.close(task, State.FAILED, reason, failure=Failure(QUOTA_USED_UP, reason))
+            self._table.executor.touch(window)
+        return bool(tasks)
 
     def _reserved_by_running(self, owner: Owner) -> Spend:
         """Return what the running calls of a batch or tenant reserve."""

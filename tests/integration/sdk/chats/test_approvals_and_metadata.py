@@ -1,0 +1,157 @@
+"""`Chat.approve`, `Chat.annotate`, and what a turn does when it can't go on."""
+
+import asyncio
+
+import pytest
+
+from tests.integration.sdk.chats import shop
+from tests.integration.sdk.chats.shop import say
+from tests.polling import TIMEOUT_S, eventually
+from wsaios import Client, Context, ModelOutput, Scheduler, errors
+from wsaios.kernel.chats.metadata import MAX_METADATA_BYTES
+
+
+async def asked_call(chat, text):
+    task = await chat.send(text)
+    await eventually(chat.turns, lambda turns: turns[-1].waiting and turns[-1].waiting.waits_for == "event")
+    return task, (await chat.turns())[-1].calls[-1]
+
+
+@pytest.mark.parametrize("text", ["refund 400", "delegate_refund"])
+async def test_an_answer_can_be_repeated_but_not_changed(on_each_database, text):
+    chat = on_each_database.chat("obey", "T-1")
+    task, call = await asked_call(chat, text)
+    await chat.send("A later message")
+    edit = {"approved": True, "arguments": {"amount": 40}}
+    with pytest.raises(errors.InvalidInput):
+        await chat.approve(call, {"approved": True, "arguments": {"other": 1}})
+
+    await asyncio.gather(chat.approve(call, edit), chat.approve(call.id, edit))
+    for _ in range(2):
+        for other in (False, True):
+            with pytest.raises(errors.NotPossible, match="already answered otherwise"):
+                await chat.approve(call, other)
+        await task.result(TIMEOUT_S)
+    await chat.approve(call, edit)
+    assert [effect for effect in shop.effects if effect != "A1"] == [40]
+
+
+async def test_only_a_call_that_waits_can_be_approved(scheduler):
+    chat = scheduler.chat("obey", "T-1")
+    task, call = await asked_call(chat, "look_up A1\nrefund 400")
+    with pytest.raises(errors.NotPossible, match="needs an approval"):
+        await chat.approve((await chat.turns())[0].calls[0])
+    with pytest.raises(errors.NotPossible, match="not in this chat"):
+        await scheduler.chat("obey", "T-2").approve(call)
+    await task.cancel()
+    with pytest.raises(errors.NotPossible, match="no longer waiting"):
+        await chat.approve(call)
+
+
+async def test_the_blocking_client_approves_and_annotates(scheduler, tmp_path):
+    task, call = await asked_call(scheduler.chat("obey", "T-1"), "refund 400")
+
+    def decide():
+        with Client(f"sqlite:///{tmp_path}/work.db") as client:
+            chat = client.chat("obey", "T-1")
+            chat.approve(call)
+            chat.annotate({"title": "Refund"})
+            return client.chats()[0].metadata
+
+    assert await asyncio.to_thread(decide) == {"title": "Refund"}
+    await task.result(TIMEOUT_S)
+    assert shop.effects == [400]
+
+
+async def test_metadata_is_merged_and_goes_with_its_chat(on_each_database):
+    chat = on_each_database.chat("obey", "T-1")
+    task = await chat.send("Hi", metadata={"page": "cart", "gone": 1, "none": None})
+    await asyncio.gather(*(chat.annotate({f"key {number}": number}) for number in range(20)))
+    await chat.annotate({"vote": -1, "gone": None}, turn=task.id)
+    await say(chat, "Again")
+
+    assert [turn.metadata for turn in await chat.turns()] == [{"page": "cart", "vote": -1}, {}]
+    assert (await on_each_database.chats())[0].metadata == {f"key {number}": number for number in range(20)}
+    await chat.delete()
+    await say(chat, "A new chat of the same name")
+    assert (await on_each_database.chats())[0].metadata == {}
+
+
+async def test_metadata_that_races_a_deletion_is_refused_or_deleted(scheduler, tmp_path):
+    chat = scheduler.chat("obey", "T-1")
+    task = await chat.send("Hi")
+
+    async def annotate(turn):
+        while True:
+            await chat.annotate({"title": "MARKER"}, turn=turn)
+
+    *refusals, count = await asyncio.gather(annotate(None), annotate(task.id), chat.delete(), return_exceptions=True)
+    assert ([type(error) for error in refusals], count) == ([errors.InvalidInput] * 2, 1)
+    assert [path.name for path in tmp_path.glob("work.db*") if path.is_file() and b"MARKER" in path.read_bytes()] == []
+
+
+async def test_bad_metadata_changes_nothing(scheduler):
+    chat = scheduler.chat("obey", "T-1")
+    half = "x" * (MAX_METADATA_BYTES // 2)
+    with pytest.raises(errors.InvalidInput, match="no messages"):
+        await chat.annotate({"title": "Lamp"})
+    with pytest.raises(errors.InvalidInput, match="65,536"):
+        await chat.send("Hi", metadata={"a": half, "b": half})
+    foreign = await scheduler.chat("obey", "T-2").send("Hi")
+    await chat.send("Hi")
+    await chat.annotate({"a": half})
+    for values, turn in (({"b": half}, None), ({"b": object()}, None), (["title"], None), ({"vote": 1}, foreign.id)):
+        with pytest.raises(errors.InvalidInput):
+            await chat.annotate(values, turn=turn)
+    assert [info.metadata for info in await scheduler.chats()] == [{"a": half}, {}]
+
+
+class Paid:
+    def generate(self, inputs):
+        return [ModelOutput("Done", "stop", 1, 0) for _ in inputs]
+
+
+async def ask_model(context: Context, chat: str = "") -> str:
+    return await context.call("answer", "model/paid", {"prompt": f"Hi from {context.task_id}"})
+
+
+async def delegate(context: Context, chat: str) -> str:
+    return await context.call("helper", "ask_model", {})
+
+
+@pytest.fixture
+async def paying(tmp_path):
+    async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as scheduler:
+        scheduler.add_model("paid", Paid, price={"input": 1e6, "output": 0})
+        scheduler.add_handler("ask_model", ask_model)
+        scheduler.add_handler("delegate", delegate)
+        await scheduler.set_quota("ann", cost=1)
+        yield scheduler
+
+
+@pytest.mark.parametrize("handler", ["ask_model", "delegate"])
+async def test_a_turn_fails_at_once_under_a_spent_quota_while_other_tasks_wait(paying, handler):
+    chat = paying.chat(handler, "T-1", tenant="ann")
+    await say(chat, "Hi")
+    other = await paying.submit("model/paid", {"prompt": "Later"}, tenant="ann")
+    await eventually(other.why, lambda why: "is used up" in why.detail)
+
+    with pytest.raises(errors.TaskFailed, match="the quota of the tenant 'ann' is used up"):
+        await say(chat, "Again")
+    assert (await chat.turns())[-1].error_kind == "QuotaUsedUp"
+    await paying.set_quota("ann", cost=10)
+    assert await other.result(TIMEOUT_S) == "Done"
+    assert (await paying.quota("ann")).used.cost == 2
+
+
+async def test_an_open_turn_says_what_its_model_call_or_it_itself_waits_for(paying):
+    chat = paying.chat("ask_model", "T-1")
+    await paying.set_limit("model/paid", concurrency=0)
+    await chat.send("Hi")
+    second = await chat.send("Hello?")
+
+    turns = await eventually(chat.turns, lambda turns: turns[0].waiting and turns[0].waiting.id != turns[0].task)
+    assert [turn.waiting.cause for turn in turns] == ["limit", "order_key"]
+    await chat.stop()
+    assert (await second.status()).state == "cancelled"
+    assert [turn.waiting for turn in await chat.turns()] == [None, None]
