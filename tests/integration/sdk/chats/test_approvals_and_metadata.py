@@ -145,13 +145,15 @@ async def test_a_turn_fails_at_once_under_a_spent_quota_while_other_tasks_wait(p
 
 
 async def test_an_open_turn_says_what_its_model_call_or_it_itself_waits_for(paying):
-    chat = paying.chat("ask_model", "T-1")
-    await paying.set_limit("model/paid", concurrency=0)
+    chat = paying.chat("delegate", "T-1")
+    call = await paying.submit("model/paid", {"prompt": "Which lane?"})
+    await paying.pause(f"lane:{(await call.status()).lane}")
     await chat.send("Hi")
     second = await chat.send("Hello?")
 
-    turns = await eventually(chat.turns, lambda turns: turns[0].waiting and turns[0].waiting.id != turns[0].task)
-    assert [turn.waiting.cause for turn in turns] == ["limit", "order_key"]
+    turns = await eventually(chat.turns, lambda turns: turns[0].waiting and turns[0].waiting.waits_for == "pause")
+    assert (await paying.status(turns[0].waiting.id)).handler == "model/paid"
+    assert turns[1].waiting.cause == "order_key"
     await chat.stop()
     assert (await second.status()).state == "cancelled"
     assert [turn.waiting for turn in await chat.turns()] == [None, None]

@@ -129,3 +129,19 @@ async def test_the_name_of_a_chat_leaves_the_audit_log_with_the_chat_or_its_tena
         ("stop chat", "anna"),
         ("stop chat", "(erased)"),
     ]
+
+
+async def test_metadata_counts_as_stored_bytes_until_its_chat_is_deleted(monkeypatch):
+    monkeypatch.setattr("wsaios.server.access.meter._MAX_QUERY_SHARE", 1e-6)
+    config = "[access.quotas.a]\nstored_bytes = 5000"
+    async with started(URL, config, handlers=HANDLERS) as service:
+        await say(service.a.chat("obey", "T-1"), "Hi", metadata={"page": "x" * 1500})
+        await service.a.chat("obey", "T-1").annotate({"title": "x" * 1500})
+    async with started(URL, config, handlers=HANDLERS) as service:
+        chat = service.a.chat("obey", "T-1")
+        with pytest.raises(QuotaExceeded, match="stored_bytes"):
+            await chat.annotate({"note": "y" * 2500})
+        with pytest.raises(QuotaExceeded, match="stored_bytes"):
+            await chat.send("Hi", metadata={"note": "y" * 2500})
+        await chat.delete()
+        assert await say(chat, "y" * 4000) == "Done"

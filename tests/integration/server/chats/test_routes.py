@@ -146,3 +146,42 @@ def test_a_viewer_lists_chats_and_reads_no_message(served, http, tenant):
     for task in (answered, thinking):
         with viewer.stream("GET", f"/tasks/{task}/stream") as response:
             assert [name for name, _ in events(response)] == ["end"]
+
+
+def test_a_message_replaces_a_turn_and_metadata_is_merged(http):
+    first = ask(http, "c", "Hello", metadata={"page": "cart"})["id"]
+    ok_without_content(http.post("/chats/c/metadata", json={"values": {"vote": -1}, "turn": first}))
+    ok_without_content(http.post("/chats/c/metadata", json={"values": {"title": "Lamp"}}))
+    ask(http, "c", "", replace=first)
+
+    (turn,) = turns(http, "c")
+    assert (turn["text"], turn["replaced"][0]["metadata"]) == ("Hello", {"page": "cart", "vote": -1})
+    assert ok(http.get("/chats"))["items"][0]["metadata"] == {"title": "Lamp"}
+    problem(post(http, "other", "Hi", replace=first), 422)
+    problem(post(http, "c", "Hi", replace="first"), 422)
+    problem(http.post("/chats/other/metadata", json={"values": {"vote": 1}, "turn": first}), 422)
+
+
+def test_a_call_is_answered_by_its_id(http):
+    task = send(http, "c", "refund")
+    approval_of(http, task)
+    path = f"/chats/c/calls/{turns(http, 'c')[0]['calls'][-1]['id']}/answer"
+    for _ in range(2):
+        ok_without_content(http.post(path, json={"approved": True, "arguments": {"amount": 40}}))
+    assert finished(http, f"/tasks/{task}")["result"] == "Done: paid 40"
+    problem(http.post(path, json={"approved": False}), 409)
+
+
+def test_chats_are_found_by_a_part_of_their_name(http, tenant):
+    for chat in ("Lamp-1", "desk", "old lamp", "Lamp-2", "Lamp-1"):
+        send(http, chat, "Hi")
+    assert [chat["name"] for chat in all_pages(http, "/chats", name="LAMP", limit=2)] == [
+        "Lamp-1",
+        "Lamp-2",
+        "old lamp",
+    ]
+    assert ok(http.get("/chats", params={"name": tenant}))["items"] == []
+
+
+def ok_without_content(response):
+    assert response.status_code == 204, response.text
