@@ -7,7 +7,7 @@ import pytest
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import say
 from tests.polling import TIMEOUT_S, eventually
-from wsaios import Client, Context, Limit, ModelOutput, Scheduler, errors
+from wsaios import Client, Context, Limit, ModelOutput, Rate, Scheduler, errors
 from wsaios.kernel.chats.metadata import MAX_METADATA_BYTES
 
 
@@ -145,7 +145,7 @@ async def test_a_turn_fails_at_once_under_a_spent_quota_while_other_tasks_wait(p
 
 
 async def test_an_open_turn_says_what_its_model_call_or_it_itself_waits_for(paying):
-    await paying.limit(Limit("handler:model/paid", rates={"requests": "1/hour"}))
+    await paying.limit(Limit("handler:model/paid", rates={"requests": Rate(1, 3600)}))
     await (await paying.submit("model/paid", {"prompt": "The only one"})).result(TIMEOUT_S)
     chat = paying.chat("delegate", "T-1")
     await chat.send("Hi")
