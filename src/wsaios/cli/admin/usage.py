@@ -61,6 +61,8 @@ def _lines(rows: Sequence[UsageRow], groups: Sequence[str]) -> Iterator[str]:
     yield from table([*groups, *(_COUNTS[name] for name in counts), "cost"], cells)
     if unpriced := sum(row.unpriced for row in rows):
         yield f"the cost leaves out {amount(unpriced, 'call')} without a price or without token counts"
+    if lost := sum(row.lost for row in rows):
+        yield f"the cost leaves out {amount(lost, 'call')} that a stop or a crash cut off"
     if stated := describe_stated_cost(sum(row.stated_cost_usd for row in rows), sum(row.cost_usd for row in rows)):
         yield stated
     if estimated := sum(row.estimated for row in rows):

@@ -221,7 +221,7 @@ class Models:
                 if health == "unhealthy":
                     outages.down.setdefault(name, []).append(label)
                     if as_of is not None:
-                        outages.down_as_of[label] = as_of
+                        outages.down_as_of[label] = max(as_of, outages.down_as_of.get(label, as_of))
             if (recovered_at := backend.recovered_at()) is not None:
                 outages.recovered_at[name] = recovered_at
         return outages

@@ -58,6 +58,8 @@ class Usage(_Totals, frozen=True, kw_only=True):
             lies in between only if the currency of the prices has changed, or was not always declared.
         stated_cost_usd: What servers have said that the calls cost, in US dollars. `cost` includes it, unless the
             prices name another currency.
+        lost: Calls that were in flight when a scheduler or worker stopped. A provider may have billed them, but they
+            are in no other figure.
     """
 
     cached_input_tokens: int = 0
@@ -66,6 +68,7 @@ class Usage(_Totals, frozen=True, kw_only=True):
     estimated: int = 0
     cost_usd: float = 0.0
     stated_cost_usd: float = 0.0
+    lost: int = 0
 
 
 class UsageRow(Usage, frozen=True):
@@ -119,6 +122,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     longest_prompts: tuple[PromptCount, ...] = ()
     margin: float | None = None
     label_warning: str = ""
+    lost: int = 0
 
     def __add__(self, later: Spend) -> Spend:
         return Spend(
@@ -140,6 +144,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             self.longest_prompts + later.longest_prompts,
             self.margin if later.margin is None else later.margin,
             later.label_warning or self.label_warning,
+            self.lost + later.lost,
         )
 
     def view(self) -> Usage:
@@ -158,6 +163,7 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
             estimated=self.estimated,
             cost_usd=self.nanodollars / BILLION,
             stated_cost_usd=self.stated_nanodollars / BILLION,
+            lost=self.lost,
         )
 
 
@@ -303,12 +309,12 @@ def format_usage(usage: Usage) -> str:
 
 def marked_cost(usage: Usage) -> str:
     """Format the cost of a usage, and say if it leaves out calls or rests on estimated tokens."""
-    return with_cost_mark(format_money(usage.cost, usage.cost_usd), usage.unpriced, usage.estimated)
+    return with_cost_mark(format_money(usage.cost, usage.cost_usd), usage.unpriced + usage.lost, usage.estimated)
 
 
-def with_cost_mark(cost: str, unpriced: int, estimated: int) -> str:
-    """Mark a formatted cost, given the numbers of its calls that have no price and that have estimated tokens."""
-    if unpriced:
+def with_cost_mark(cost: str, left_out: int, estimated: int) -> str:
+    """Mark a formatted cost, given the numbers of calls that it leaves out and that have estimated tokens."""
+    if left_out:
         return f"at least {cost}"
     return f"about {cost}" if estimated else cost
 

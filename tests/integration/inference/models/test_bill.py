@@ -108,6 +108,24 @@ async def test_a_call_that_is_given_up_is_charged_its_input(service, ending):
     assert (total.input_tokens, total.cost, total.estimated) == (100, 0.1, 1)
 
 
+async def test_a_call_that_a_stop_cuts_off_marks_the_cost_as_a_lower_bound(service):
+    arrived, released = threading.Event(), threading.Event()
+    service.script = lambda _: (arrived.set(), released.wait(60), None)[-1]
+    async with Scheduler(LEDGER, grace_s=0) as scheduler:
+        scheduler.add_model("chat", base_url=service.url, price=PRICE)
+        step = {"id": "ask", "model": "chat", "args": PROMPT}
+        run = await scheduler.run_workflow({"name": "night", "steps": [step]})
+        await asyncio.to_thread(arrived.wait, 60)
+    released.set()
+    scheduler = Scheduler(LEDGER)
+    scheduler.add_model("chat", base_url=service.url, price=PRICE)
+    async with scheduler:
+        usage = (await scheduler.run_end(run.id)).usage
+        (total,) = await scheduler.usage()
+    assert (usage.calls, usage.lost, total.lost) == (1, 1, 1)
+    assert "cost at least" in format_usage(usage)
+
+
 async def test_a_request_that_was_refused_or_never_sent_is_free(service):
     service.script = lambda _: error(500, "sorry")
     assert await usage_of(base_url=service.url) is None

@@ -18,6 +18,8 @@ from wsaios.cli.root import app
 from wsaios.config.sections.alerts import alerts_config
 from wsaios.kernel.errors import InvalidInput
 from wsaios.monitoring.alerts.source import Condition, Source
+from wsaios.monitoring.runner.sampler import Sampler
+from wsaios.scheduler.service.views.load import LoadView
 
 
 @pytest.fixture
@@ -70,6 +72,22 @@ async def test_a_lane_in_which_nothing_starts_has_a_latency(site):
     await scheduler.submit_many("block", [{}] * 2)
     (alert,) = (await alerts_when(scheduler, lambda found: found.active)).active
     assert (alert.name, alert.subject) == ("latency", "lane:narrow")
+
+
+async def test_work_that_a_budget_holds_is_not_late(site):
+    scheduler = site.make(QUICK + "[access.quotas.default]\ncost = 1\n")
+
+    @scheduler.handler(lane="narrow")
+    async def buy(context):
+        context.used(cost=2)
+
+    await scheduler.start()
+    await (await scheduler.submit("buy")).result()
+    held = await scheduler.submit("buy")
+    await eventually(held.why, lambda why: "used up" in why.detail)
+    view = LoadView.of(scheduler._wiring.loop)
+    lane = (await Sampler(scheduler._wiring, ()).sample(view, stall_s=60)).lanes["narrow"]
+    assert (lane.queued, lane.latency_s) == (0, 0)
 
 
 async def test_a_batch_alerts_only_once_it_has_stalled(site):

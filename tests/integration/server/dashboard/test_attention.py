@@ -95,6 +95,20 @@ def test_a_spent_quota_is_listed_until_it_is_raised_and_no_other_tenant_sees_it(
     assert finished(http, f"/tasks/{order}")["state"] == "succeeded"
 
 
+@pytest.mark.parametrize("fields", [{}, {"foreach": "[1, 2]"}])
+def test_a_run_names_the_budget_that_holds_it(served, page, fields):
+    tenant = unique()
+    ok(served.http.put(f"/quotas/{tenant}", json={"cost": 0.25}))
+    key = served.new_key(tenant, "operator")
+    first = {"id": "first", "handler": "price", "args": {"order": "A3"}}
+    steps = [first, first | fields | {"id": "held", "depends_on": ["first"]}]
+    run = ok(served.client(key).post("/runs", json={"definition": {"name": "quotes", "steps": steps}}), 201)["id"]
+    open_page(page, key, f"#/runs/{run}")
+    expect(page.locator("main")).to_contain_text(re.compile("held: .* on cost is used up"))
+    ok(served.http.put(f"/quotas/{tenant}", json={"cost": 5}))
+    assert finished(served.http, f"/runs/{run}")["state"] == "succeeded"
+
+
 @pytest.mark.parametrize("chinese", [False, True])
 def test_a_tenant_sees_its_own_triggers_and_paused_work(served, page, chinese):
     key = served.new_key(unique(), "operator")

@@ -128,9 +128,9 @@ def test_a_model_is_healthy_after_a_passing_check_and_an_unchecked_state_has_its
     expect(unchecked).to_contain_text(t("As of its last call, {0}", ""))
     assert fits(page)
     assert [subject for _, subject in warnings() if subject == "model/checked"] == []
-    assert "it has no health check, and was last called at 20" in warnings()["endpoint_down", "model/unchecked"]
+    assert "/v2 was down at 20" in warnings()["endpoint_down", "model/unchecked"]
     page.goto("#/overview")
-    expect(page.locator("[data-kind=endpoint_down]")).to_contain_text("没有健康检查")
+    expect(page.locator("[data-kind=endpoint_down]")).to_contain_text("/v2 在 20")
 
 
 @both_languages

@@ -79,9 +79,10 @@ def failing_servers(overview: Overview, workers: Sequence[WorkerView]) -> Iterat
         yield AttentionItem("failing_model", f"{handler}: {failure}", remedy, handler)
     for model, addresses in overview.endpoints_down.items():
         for url in addresses:
-            what = f"model/{model}: the endpoint {url} is down"
-            if (as_of := overview.endpoints_down_as_of.get(url)) is not None:
-                what += f"; it has no health check, and was last called at {as_of:%Y-%m-%d %H:%M:%S} UTC"
+            if (as_of := overview.endpoints_down_as_of.get(url)) is None:
+                what = f"model/{model}: the endpoint {url} is down"
+            else:
+                what = f"model/{model}: the endpoint {url} was down at {as_of:%Y-%m-%d %H:%M:%S} UTC"
             remedy = f"{_ENDPOINT_REMEDY}; {_retrying(f'model/{model}')}"
             yield AttentionItem("endpoint_down", what, remedy, f"model/{model}")
     for lack in overview.awaiting_workers:

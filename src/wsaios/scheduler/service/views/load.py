@@ -1,7 +1,7 @@
 """The load on the core's lanes and shards, for the samples that alerts are based on."""
 
 from collections.abc import Collection, Iterator
-from typing import NamedTuple, Self
+from typing import Final, NamedTuple, Self
 
 from wsaios.kernel.monitoring.alert import Degradation
 from wsaios.kernel.ports.telemetry import LaneLoad
@@ -11,12 +11,15 @@ from wsaios.kernel.tasks.task import Shard, lane_of
 from wsaios.scheduler.core.core import Core
 from wsaios.scheduler.runtime.loop import Loop
 
+_HELD: Final = frozenset({Parked.UPLOADING, Parked.CAP, Parked.QUOTA_USED_UP})
+
 
 class ShardLoad(NamedTuple):
     """The ready tasks of a shard.
 
     Attributes:
-        is_blocked: Whether they may not start, because they are paused or held, or their batch is being uploaded.
+        is_blocked: Whether they may not start, because a pause or a budget holds them, or their batch is being
+            uploaded.
         ready: How many there are. None if they are blocked, or if some of them are only in the ledger.
     """
 
@@ -97,7 +100,7 @@ class LoadView:
         for window in executor.windows.values():
             # A remote lane without workers has not been assigned to its windows.
             lane = window.lane or lane_of(window.shard, executor.handlers)
-            is_blocked = window.parked is Parked.UPLOADING or not self._core.cycle.allows(window.shard, lane)
+            is_blocked = window.parked in _HELD or not self._core.cycle.allows(window.shard, lane)
             ready = window.ready(len(window)) if window.complete and not is_blocked else None
             yield ShardLoad(window.shard, lane, is_blocked, ready)
 
@@ -109,8 +112,8 @@ class LoadView:
                 continue
             lane = lane_of(shard, core.executor.handlers)
             window = core.executor.windows.get(shard.id)
-            is_uploading = window is not None and window.parked is Parked.UPLOADING
-            is_blocked = is_uploading or not core.cycle.allows(shard, lane)
+            is_held = window is not None and window.parked in _HELD
+            is_blocked = is_held or not core.cycle.allows(shard, lane)
             yield BatchShard(batch.id, shard.handler, lane, sum(batch.ended.values()), is_blocked)
 
     def running_calls(self) -> Iterator[tuple[str, Shard]]:

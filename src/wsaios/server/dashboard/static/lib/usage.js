@@ -30,12 +30,13 @@ export function money(amount, currency = currencyOf()) {
 }
 
 /** Return what stands before the cost of a usage: ≥ if it leaves out calls, and ≈ if it rests on estimated tokens. */
-export const costMark = (usage) => (usage.unpriced ? "≥ " : "") + (usage.estimated ? "≈ " : "");
+export const costMark = (usage) => (usage.unpriced || usage.lost ? "≥ " : "") + (usage.estimated ? "≈ " : "");
 
 /** Explain the marks of a usage's cost, if it has any. */
 export const costNotes = (usage) =>
   [
     usage.unpriced > 0 && t("The cost leaves out calls without a price: {0}.", number(usage.unpriced)),
+    usage.lost > 0 && t("The cost leaves out calls that a stop or a crash cut off: {0}.", number(usage.lost)),
     usage.estimated > 0 &&
       t(
         "The cost is an estimate, and the bill may be higher. Calls without a token count: {0}.",
