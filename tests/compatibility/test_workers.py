@@ -67,7 +67,7 @@ def cluster(tmp_path, service):
 
 def test_the_previous_release_is_the_newest_one_in_the_changelog():
     changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
-    assert re.search(r"This release is commit (\w+)", changelog)[1] == COMMITS[PREVIOUS]
+    assert re.search(r"^\| \d+\.\d+\.\d+ \| (\w+) \|", changelog, re.MULTILINE)[1] == COMMITS[PREVIOUS]
 
 
 async def test_the_previous_scheduler_gets_results_and_costs_from_a_new_worker(cluster, service, previous):
