@@ -1,4 +1,12 @@
-"""The comparisons that the four designs report, and the pairs of our figures that correspond to them."""
+"""The comparisons that the four designs report, and the pairs of our figures that correspond to them.
+
+- Ten modules: each waits 300 ms. Unlike the design's chain, ours goes through the scheduler too.
+- Inference: each caller submits one sentence to all-MiniLM-L6-v2 on the CPU, and waits for its vector. A call uses one
+  core for every four rows, so batching is slower with four callers, whose single calls use both cores.
+- Threads: every lane has a bound, so a pool with one thread for each of 1,000 callers stands for the unbounded one.
+- Taking tasks: this is the queue in memory alone, without the ledger.
+- Preemption: bulk coroutines reach a checkpoint every 10 ms. The design's figure is for an operating system's kernel.
+"""
 
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
@@ -55,7 +63,7 @@ COMPARISONS: Final = (
 DESIGNS: Final = frozenset(
     name for each in COMPARISONS if isinstance(each.ours, Pair) for name in (each.ours.before, each.ours.after)
 )
-"""The measures shown in docs/explanation/designs.md."""
+"""The measures that ``make bench ONLY=designs`` runs."""
 _HEAD: Final = ("Design", "Comparison", "Its figures", "Ours", "Ours went")
 _LEGEND: Final = """\
 The designs' figures are quoted and name no hardware, so only the directions are comparable.

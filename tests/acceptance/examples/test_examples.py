@@ -44,6 +44,11 @@ def run(folder, name, *arguments, status=0):
     return done.stderr if status else done.stdout
 
 
+def test_six_components_keep_to_the_rule(tmp_path):
+    output = run(tmp_path, "six_components.py")
+    assert output == "linked from the blog: {'shop': 1}\nthe optimizer kept to the rule: True\n"
+
+
 def test_tune_gains_on_the_later_half(tmp_path):
     output = run(tmp_path, "tune.py")
     assert "40 trials" in output

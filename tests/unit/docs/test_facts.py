@@ -115,7 +115,7 @@ def test_times_and_bounds_are_those_of_the_code() -> None:
     assert MAX_RESULT_BYTES == MAX_PAYLOAD_BYTES == 1 << 20
     assert "JSON of at most 1 MiB" in guarantees
     assert POISON_LOSSES == SUSPECT_DEATHS == 3
-    assert "When three workers have died" in prose("explanation/states.md")
+    assert "When three workers have died" in prose("reference/glossary.md")
 
 
 def test_the_pages_that_warn_of_deletion_give_the_retention_time() -> None:
@@ -140,13 +140,3 @@ def test_public_names_that_are_mentioned_exist() -> None:
     }
     assert imported | dotted
     assert sorted((imported | dotted) - set(wsaios.__all__)) == []
-
-
-@pytest.mark.parametrize("page", ["designs.md", "designs.zh-CN.md"])
-def test_the_designs_link_to_our_http_rates_and_repeat_none(page: str) -> None:
-    designs = text(f"explanation/{page}")
-    service = text("explanation/performance.md").split("## The service")[1].split("\n## ")[0]
-    rates = re.findall(r"\| (\d+,\d{3})/s", service)
-    assert rates
-    assert "(performance.md#the-service)" in designs
-    assert [rate for rate in rates if rate in designs] == []

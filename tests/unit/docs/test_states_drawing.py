@@ -58,7 +58,7 @@ def test_the_states_that_end_a_task_are_drawn_as_ends():
 
 
 def test_the_table_has_every_state_and_every_transition():
-    page = (DOCS / "explanation" / "states.md").read_text(encoding="utf-8")
+    page = (DOCS / "reference" / "glossary.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| `(\w+)` \|.+\|(.*)\|$", page, re.MULTILINE)
     listed = {state_by_name(name): set(map(state_by_name, re.findall(r"`(\w+)`", cell))) for name, cell in rows}
     assert listed == {state: TRANSITIONS[state] for state in STATES}

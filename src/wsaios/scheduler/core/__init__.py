@@ -1,6 +1,6 @@
 """The scheduler's core: it takes events and the time, and returns a commit and its effects. It does no I/O.
 
-The docstrings in this package use these terms, besides those in docs/reference/glossary.md:
+The docstrings in this package use these terms, besides those in docs/explanation/architecture.md:
 
 - A *step* is one call of `Core.step`. Where it could be taken for a step of a workflow, it is a *core step*.
 - A *query* is sent to the ledger together with a commit (`table.ask`). Its *answer* arrives in a later step, and
