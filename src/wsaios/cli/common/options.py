@@ -57,6 +57,9 @@ LogFormatOption = Annotated[
     ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print JSON on one line.")]
+KeepStepsOption = Annotated[
+    bool, typer.Option("--keep-steps", help="Carry on after the stored steps, with the same idempotency keys.")
+]
 LimitOption = Annotated[
     int, typer.Option("--limit", metavar="N", min=1, max=1000, help="Maximum number of entries to list.")
 ]

@@ -18,15 +18,17 @@ from wsaios.scheduler import requests
 Send = Callable[[requests.Request[Any]], Awaitable[Any]]
 
 
-async def retry_with_warnings(send: Send, retry: requests.PreviewRetry) -> tuple[str, list[str]]:
-    """Retry a run. Return its new state, and the warnings about stored steps that run again."""
-    try:
-        warnings = (await send(retry)).warnings
-    except WsaiosError as error:
-        # The retry reports its own errors.
-        warnings = [f"could not find out whether durable functions start over and repeat their stored steps: {error}"]
-    scope = Scope("run", retry.run, retry.from_step)
-    return await send(requests.ActOn("replay", scope, "", retry.latest, retry.keep_steps)), warnings
+async def retry_with_warnings(send: Send, scope: Scope, *, latest: bool, keep_steps: bool) -> tuple[str, list[str]]:
+    """Retry a run. Return its new state, and the warnings about stored steps that `keep_steps` can't keep."""
+    warnings = []
+    if keep_steps:
+        preview = requests.PreviewRetry(scope.number, scope.name, latest, keep_steps, scope.more_steps)
+        try:
+            warnings = (await send(preview)).warnings
+        except WsaiosError as error:
+            # The retry reports its own errors.
+            warnings = [f"could not find out whether durable functions start over and repeat stored steps: {error}"]
+    return await send(requests.ActOn("replay", scope, "", latest, keep_steps)), warnings
 
 
 async def trigger_warnings(send: Send, workflow: str, numbers: Iterable[int]) -> list[str]:

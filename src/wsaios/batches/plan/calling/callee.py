@@ -92,9 +92,10 @@ def _with_handlers(
         chain = Chain(option("then"), request.stages, registry.specs.get, then_prompts)
         chain.check_answer({} if prompts is None else prompts.shared)
     check_definition(request, registry, prompts)
-    if request.ask_again and not any_can_call_models(registry.specs.values()):
+    if (request.ask_again or request.keep_steps) and not any_can_call_models(registry.specs.values()):
+        name = "ask_again" if request.ask_again else "keep_steps"
         instead = option("retry_failed", value=True) + " already runs any other failed row anew"
-        raise no_effect("ask_again", "applies only to a function that takes a Context; " + instead)
+        raise no_effect(name, "applies only to a function that takes a Context; " + instead)
     runs_here = request.callee not in given.revisions and request.lane not in remote_lanes(models.config.lanes)
     if request.examples is not None and runs_here:
         require_classifier(registry.specs[request.callee])

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from wsaios.engines.invoke.durable.chains import current_chain, moment, runs_beside
 from wsaios.engines.invoke.durable.errors import Origin, from_step
 from wsaios.engines.invoke.durable.names import ENCLOSING
+from wsaios.kernel.functions.durable import WENT_ON, StepKind
 
 
 class _Raised(NamedTuple):
@@ -47,12 +48,16 @@ class RaisedErrors:
             self._caught.add(name)
 
     @contextmanager
-    def step(self, chain: tuple[int, ...], cancelled: list[str], *, may_undo: bool) -> Iterator[None]:
+    def step(self, chain: tuple[int, ...], cancelled: list[str], kind: StepKind, *, may_undo: bool) -> Iterator[None]:
         """Mark earlier exceptions as handled, because the function has gone on to this step.
 
-        A step that follows an exception may undo earlier ones, and a retry would continue as if it had not.
+        A step that follows an exception may undo earlier ones, and a retry would continue as if it had not. So the
+        exception becomes final, and a replay has to be told what to keep. A sleep undoes nothing.
         """
-        follows = Origin(self._task, tuple(cancelled), final=ENCLOSING.get() is None, handled=True)
+        if kind == "sleep":
+            follows = Origin(self._task, tuple(cancelled), final=ENCLOSING.get() is None, handled=True)
+        else:
+            follows = Origin(self._task, (*cancelled, WENT_ON), final=True, handled=True)
         if isinstance(handled := sys.exception(), Exception):
             from_step(handled, follows)
         # The tasks of `gather` do not see the exception that their creator is handling.

@@ -22,6 +22,7 @@ from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.models.cascade import is_held
 from wsaios.kernel.ports.events import Act, OnlyState, Replayed, Scope, Token
 from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, QueryResult
+from wsaios.kernel.retry_choice import choice_hint
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.tasks.parked import Parked
 from wsaios.kernel.tasks.task import Batch, BatchState, Failure, Flag, Outcome, Task, lane_of
@@ -48,6 +49,7 @@ class Sweep(msgspec.Struct):
         spared_from: If spared work has asked for a replay, the mark that each task gets; see `accounts/spared.py`.
         only, counts_lost: As in the request.
         skips_lost: A replay skips the tasks that `may_repeat_lost`, and counts them in `skipped_lost`.
+        skips_went_on: It skips the tasks that `went_on_after_failure`, and counts them in `skipped_went_on`.
         key: The key of the fact in which it is stored. The names of these fields are stored too.
     """
 
@@ -65,6 +67,8 @@ class Sweep(msgspec.Struct):
     counts_lost: bool = False
     skips_lost: bool = False
     skipped_lost: int = 0
+    skips_went_on: bool = False
+    skipped_went_on: int = 0
 
     @property
     def states(self) -> tuple[int, ...]:
@@ -399,6 +403,9 @@ class TaskControl:
             if _has_unmet_dependencies(outcome):
                 hint = "some of its dependencies had not succeeded; submit it again"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
+        elif went_on_after_failure(outcome) and not (event.keep_steps or event.scope.from_steps):
+            hint = choice_hint("it went on to further steps after its failure, which may have undone earlier ones")
+            self._table.reply(event.token, error=NotPossible("replay", encode(outcome.id), "failed", hint))
         else:
             self._table.reply(event.token, self.replay(outcome))
             self._note_replay(outcome, event.spared_from, was_cancelled=outcome.state == State.CANCELLED)
@@ -471,6 +478,7 @@ class TaskControl:
         sweep.spared_from = event.spared_from
         # A request without a token comes from the core, for a function that someone has replayed by its id.
         sweep.skips_lost = event.token is not None
+        sweep.skips_went_on = event.token is not None and not event.keep_steps
         sweep.only = event.only
         sweep.counts_lost = event.counts_lost
         self._cancels_by_scope = None
@@ -522,7 +530,8 @@ class TaskControl:
         self._table.commit.facts.append(("sweep", sweep.key, None))
         self._cancels_by_scope = None
         self._sweeps_changed = True
-        self._table.reply(sweep.token, Replayed(sweep.met, sweep.skipped_lost) if sweep.counts_lost else sweep.met)
+        replayed = Replayed(sweep.met, sweep.skipped_lost, sweep.skipped_went_on)
+        self._table.reply(sweep.token, replayed if sweep.counts_lost else sweep.met)
 
     def _query_next_chunk(self, sweep: Sweep) -> None:
         if not sweep.spans:
@@ -563,6 +572,8 @@ class TaskControl:
                 continue
             if sweep.skips_lost and may_repeat_lost(outcome):
                 sweep.skipped_lost += 1
+            elif sweep.skips_went_on and went_on_after_failure(outcome):
+                sweep.skipped_went_on += 1
             else:
                 self.replay(outcome)
                 self._note_replay(outcome, sweep.spared_from)
@@ -610,6 +621,11 @@ def may_repeat_lost(outcome: Outcome) -> bool:
 def has_lost_child(outcome: Outcome) -> bool:
     """Return whether a function has not succeeded, and a task below it was lost."""
     return outcome.state != State.SUCCEEDED and bool(outcome.body.flags & Flag.LOST_CHILD)
+
+
+def went_on_after_failure(outcome: Outcome) -> bool:
+    """Return whether a function has failed after further steps, such as a refund, that a replay would leave in place."""
+    return outcome.state == State.FAILED and outcome.body.durable is not None and outcome.body.durable.went_on
 
 
 def _parent_of(outcome: Outcome) -> int:

@@ -1,7 +1,7 @@
 """Finding the `foreach` items that a retry with `keep_steps` need not repeat, although their step runs again."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
 import msgspec
 
@@ -47,11 +47,11 @@ class UnaffectedItems:
         }
         self.moving = {row.number for row in rows if row.element_key}
 
-    def find(self, language: Expressions, start: int | None) -> set[tuple[int, int]]:
-        """Return the step and the stored index of each unaffected item. The step `start` runs again as a whole."""
+    def find(self, language: Expressions, starts: Container[int]) -> set[tuple[int, int]]:
+        """Return the step and the stored index of each unaffected item. The steps in `starts` run again whole."""
         for number in self._plan.order:
             step = self._plan.steps[number]
-            if number == start:
+            if number in starts:
                 self._items[number] = []
             elif number in self._dependents and step.foreach:
                 self._items[number] = self._unaffected(number, language)

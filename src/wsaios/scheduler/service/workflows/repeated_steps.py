@@ -67,7 +67,7 @@ class NewChildren:
         repeated: set[str] = set()
         for plan in await self._possible_plans(child.plan, new_step.version):
             after = NewRun(plan, _next_input(child, plan, new_step, arguments))
-            kept = rows_to_keep(child, rows, after, Outlines(), tolerated=False, start=None)
+            kept = rows_to_keep(child, rows, after, Outlines(), tolerated=False)
             repeated |= RetriedRun(child.plan, rows, plan, kept).repeated
         return repeated
 
