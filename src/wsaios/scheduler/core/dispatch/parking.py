@@ -191,6 +191,10 @@ class Parking:
         self._arbiter.reconsider(shard.id)
         return 0
 
+    def has_queue(self, key: str) -> bool:
+        """Return whether a window has been parked for this concurrency key since it last had room."""
+        return key in self._waiting_by_key
+
     def _wait_for_key(self, window: ShardWindow) -> None:
         window.parked = Parked.CONCURRENCY_KEY
         self.has_new_waiter = True

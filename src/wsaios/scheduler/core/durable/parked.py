@@ -1,31 +1,34 @@
 """The concurrency keys of parked calls: durable functions that stay in memory while they wait for a child.
 
-A parked call normally releases its key. It keeps the key while it waits for the models that the event lists in
-`kept_for`, unless one of those needs the same key.
+A parked call keeps its key while it waits for the models that the event lists in `kept_for`, unless one of those needs
+the same key. `KeptKeys` decides for other children.
 """
 
 from collections.abc import Sequence
 
 from wsaios.kernel.functions.durable import ModelWait
 from wsaios.kernel.ports.durable_events import Park, Suspend
-from wsaios.kernel.tasks.task import MODEL, HandlerSpec, Task
+from wsaios.kernel.tasks.task import HandlerSpec, Task
 from wsaios.scheduler.components.executor.reservation import Reservation
+from wsaios.scheduler.core.durable.kept_keys import KeptKeys
 from wsaios.scheduler.core.durable.store import Store
 from wsaios.scheduler.core.durable.watchers import Watchers
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 
 class ParkedCallKeys:
-    """Releases the key of a parked call, and gives it back before any task that has not started can take it.
+    """Releases the key of a parked call if it must, and gives it back before any later task can take it.
 
     Attributes:
         resuming: The requests of the calls that wait for their keys, oldest first.
     """
 
-    def __init__(self, table: TaskTable, store: Store, watchers: Watchers) -> None:
+    def __init__(self, table: TaskTable, store: Store, watchers: Watchers, kept_keys: KeptKeys) -> None:
+        self._kept_keys = kept_keys
         self._watchers = watchers
         self._table = table
         self._store = store
+        self._parked: dict[int, Reservation] = {}
         self.resuming: list[Park] = []
 
     def change(self, event: Park) -> None:
@@ -40,16 +43,41 @@ class ParkedCallKeys:
         if self._store.running_task(event.task, event.fence) is None:
             table.reply(event.token)
         elif event.back:
+            self.forget(event.task)
             self.resuming.append(event)
             table.active.functions = True
         elif reservation is None or self._must_release_resources(reservation, event.kept_for):
             # Only a suspension releases resources, which the child may need.
             table.reply(event.token, value=False)
         else:
-            if self._must_release_key(reservation, event.kept_for) and (key := slots.release_key(reservation)):
-                self.note_released_key(table.tasks[event.task], reservation)
-                table.listener.key_freed(key)
+            if reservation.key:
+                self._parked[event.task] = reservation
+            # Without an open child, the last one has just ended, and the call is about to go on.
+            if self._waits_for_child(event.task) and self._must_release_key(event.task, reservation, event.kept_for):
+                self._release(event.task)
             table.reply(event.token, value=True)
+
+    def forget(self, task_id: int) -> None:
+        """Note that a task's call is no longer parked."""
+        self._parked.pop(task_id, None)
+
+    def release_needed(self) -> bool:
+        """Release the keys that waiting functions may no longer keep, and return whether there may have been any."""
+        parents = self._kept_keys.parents_to_release()
+        for task_id in parents:
+            self._release(task_id)
+            self._table.held_keys.release(task_id)
+        return bool(parents)
+
+    def _release(self, task_id: int) -> None:
+        slots = self._table.executor.slots
+        reservation = self._parked.pop(task_id, None)
+        task = self._table.tasks.get(task_id)
+        # The attempt that was parked may be over.
+        if reservation is None or task is None or slots.reservation((task_id, task.fence)) is not reservation:
+            return
+        if key := slots.release_key(reservation):
+            self._table.listener.key_freed(key)
 
     def resume(self) -> None:
         """Give waiting calls their concurrency keys back where there is room. Dismiss those whose attempts are over."""
@@ -62,7 +90,6 @@ class ParkedCallKeys:
             if self._store.running_task(event.task, event.fence) is None:
                 table.reply(event.token)
             elif reservation is None or slots.retake_key(reservation):
-                table.released_keys.discard(event.task)
                 table.reply(event.token, value=True)
             else:
                 self.resuming.append(event)
@@ -78,24 +105,22 @@ class ParkedCallKeys:
         return not self._must_release_resources(reservation, event.kept_for)
 
     def note_suspended(self, task: Task, reservation: Reservation, event: Suspend) -> None:
-        """Hold the key of a task that is being suspended, if it waits only for models."""
-        if reservation.key and not self._must_release_key(reservation, event.kept_for) and not self.keeps_turn(event):
+        """Hold the key of a task that is being suspended, if it may keep that."""
+        self.forget(task.id)
+        may_keep = self._waits_for_child(task.id) and not self._must_release_key(task.id, reservation, event.kept_for)
+        if reservation.key and may_keep and not self.keeps_turn(event):
             self._table.held_keys.hold(task.id, reservation.key, reservation.options.concurrency_limit)
 
-    def note_released_key(self, task: Task, reservation: Reservation) -> None:
-        """Record that a task gives up its key, if it does so to wait for a child that is no model."""
-        waits = [watcher.request.wait for watcher in self._watchers.of(task.id).values()]
-        children = [wait.subject for wait in waits if wait.kind in {"call", "call_many"}]
-        if reservation.shard.concurrency_key and not all(child.startswith(MODEL) for child in children):
-            self._table.released_keys.add(task, reservation)
+    def _waits_for_child(self, task_id: int) -> bool:
+        waits = (watcher.request.wait for watcher in self._watchers.of(task_id).values())
+        return any(wait.kind in {"call", "call_many"} for wait in waits)
 
-    def _must_release_key(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
-        """Return whether a call must release its concurrency key.
-
-        It keeps the key only while it waits for `models`, and none of them needs that key.
-        """
+    def _must_release_key(self, task_id: int, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
+        """Return whether a call that waits for children must release its key. `models` is empty unless all are."""
+        if not models:
+            return not self._kept_keys.may_keep(task_id)
         keys = {model.concurrency_key or self._spec_of(model).calls.get("concurrency_key") for model in models}
-        return not models or reservation.key in keys
+        return reservation.key in keys or self._kept_keys.must_release(task_id)
 
     def _must_release_resources(self, reservation: Reservation, models: Sequence[ModelWait]) -> bool:
         """Return whether a call must release its resources.

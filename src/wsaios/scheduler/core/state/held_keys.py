@@ -1,6 +1,6 @@
 """The concurrency keys of durable functions that are in the middle of their work, but have no running call.
 
-Such a function waits for a retry that will reuse its stored steps, or is suspended while it waits only for models.
+Such a function waits for a retry that will reuse its stored steps, or is suspended while it waits for children.
 """
 
 from collections.abc import Iterable

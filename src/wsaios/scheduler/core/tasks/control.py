@@ -624,7 +624,7 @@ def has_lost_child(outcome: Outcome) -> bool:
 
 
 def went_on_after_failure(outcome: Outcome) -> bool:
-    """Return whether a function has failed after further steps, such as a refund, that a replay would leave in place."""
+    """Return whether a function ran further steps after its failure, such as a refund."""
     return outcome.state == State.FAILED and outcome.body.durable is not None and outcome.body.durable.went_on
 
 

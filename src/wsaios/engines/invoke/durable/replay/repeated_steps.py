@@ -1,4 +1,4 @@
-"""Give a step whose name repeats its stored outcome only if it has the same explicit arguments."""
+"""Fail a function whose steps no longer match their names, before it repeats a call or skips one."""
 
 from collections.abc import Container
 
@@ -11,9 +11,9 @@ from wsaios.kernel.functions.durable import StepRecord
 def changed_loop(step: str, problem: str) -> InvalidInput:
     """Return the error for a step of a loop that differs from an earlier start, with the ways to continue."""
     reason = (
-        f"the step {step!r} {problem}. Get the items and other changing values in a step. To continue this task, pass "
-        f"the earlier arguments and replay it, or replay it from the step {step!r}, which runs that step and the "
-        "later ones again. Name each step after its item only in a new handler, because a renamed step runs again"
+        f"the step {step!r} {problem}. Get the items and other changing values in a step, but pass a token or another "
+        "secret as a pydantic SecretStr, which is neither stored nor compared. To continue this task, pass the earlier "
+        f"arguments and replay it, or replay it from the step {step!r}, which runs that step and the later ones again"
     )
     return InvalidInput("name", reason)
 
@@ -49,11 +49,25 @@ class RepeatedSteps:
             raise self._fail(step.name)
         self._changed.add(step.name)
 
+    def renamed(self, name: str, stored_name: str) -> Exception:
+        """Return the final error for a step that would make the call which is stored under another name."""
+        reason = (
+            f"the step {name!r} would repeat the step {stored_name!r}, which has already run the same function with "
+            "the same arguments. Give a step the same name at every start, without a date or a position in a list "
+            "that can change. If the calls are for different items, pass the item as an argument. To continue this "
+            f"task, restore the name and replay it, or replay it from the step {stored_name!r}, which runs that step "
+            "and the later ones again"
+        )
+        return self._kept(InvalidInput("name", reason))
+
     def _fail(self, name: str) -> Exception:
         problem = (
             "shares its name with others, and had other arguments before the function started again, so the items of "
             "its loop may have moved"
         )
-        error = self._errors.final(changed_loop(name, problem), "")
+        return self._kept(changed_loop(name, problem))
+
+    def _kept(self, cause: InvalidInput) -> Exception:
+        error = self._errors.final(cause, "")
         self.failure = self.failure or error
         return error

@@ -125,14 +125,15 @@ export function openDialog(title, kind, signal, ...content) {
 
 /**
  * Return a button that posts to `path`, after `question` if there is one, and then draws the page again. A key without
- * `role` gets none.
+ * `role` gets none. `onAnswer` is then called with the response's body.
  */
-export function action(label, path, { body, question, kind, role = "operator" } = {}) {
+export function action(label, path, { body, question, kind, role = "operator", onAnswer } = {}) {
   if (!hasRole(role)) return null;
   const onclick = busy(async () => {
     if (question && !confirm(question)) return;
-    await post(path, body);
+    const answer = await post(path, body);
     refresh();
+    onAnswer?.(answer);
   });
   // `update` keeps a button that looks the same, so the attributes tell it when the question has changed.
   return h("button", { onclick, class: kind, "data-path": path, "data-question": question }, label);

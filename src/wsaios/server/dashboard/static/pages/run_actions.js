@@ -5,6 +5,7 @@ import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { hasRole } from "../lib/roles.js";
 import { action, cancelButton, controls, withTenant } from "../lib/widgets.js";
+import { carryOnEffect, choiceButton } from "./retry_choice.js";
 
 const HASH_LENGTH = 12;
 
@@ -27,38 +28,53 @@ function stepsLeftText(steps) {
   return t("Steps that have not succeeded: {0}.", number(left.length));
 }
 
-function retryQuestion(run, steps, { restarted, repeated = [] }) {
-  const others = repeated.filter((step) => !restarted.includes(step));
-  const sentences = [stepsLeftText(steps)];
-  if (others.length > 0) sentences.push(t("These steps have succeeded, but will run again: {0}.", others.join(", ")));
-  if (restarted.length > 0) {
-    const functions = restarted.join(", ");
-    sentences.push(t("The stored steps of {0} will run again, with new idempotency keys. Retry?", functions));
-  } else sentences.push(t("Retry this run?"));
-  return withTenant(sentences.join(" "), run.tenant);
+const repeatedText = (names) =>
+  names.length > 0 && t("These steps have succeeded, but will run again: {0}.", names.join(", "));
+
+const restartedText = (names) =>
+  names.length > 0 && t("The stored steps of {0} will run again, with new idempotency keys.", names.join(", "));
+
+const sentences = (...parts) => parts.filter(Boolean).join(" ");
+
+function repetitionsText({ restarted, repeated }) {
+  return sentences(repeatedText(repeated.filter((step) => !restarted.includes(step))), restartedText(restarted));
 }
 
-async function retryButtons(run, steps, latest, plainLabel, keepLabel) {
+const keepsWork = (preview) => preview?.continued.length > 0 || preview?.partly_kept.length > 0;
+
+function retryChoice(run, steps, latest, { plain, keep_steps }) {
+  const names = plain.needs_from;
+  return {
+    path: `/runs/${run.id}/retry`,
+    body: { latest },
+    tenant: run.tenant,
+    cause: sentences(stepsLeftText(steps), t("A retry would repeat what {0} has already done.", names.join(", "))),
+    carryOn: keepsWork(keep_steps) && { effect: sentences(carryOnEffect(), repetitionsText(keep_steps)) },
+    startOver: { effect: repetitionsText(plain), steps: names },
+  };
+}
+
+async function retryButton(label, run, steps, latest, signal) {
   const path = `/runs/${run.id}/retry`;
   const { plain, keep_steps } = await get(path, { latest });
-  const button = (label, preview, body) => action(label, path, { body, question: retryQuestion(run, steps, preview) });
-  const keepsMore = keep_steps?.continued.length > 0 || keep_steps?.partly_kept?.length > 0;
-  return [
-    keepsMore && button(keepLabel, keep_steps, { latest, keep_steps: true }),
-    plain && button(plainLabel, plain, { latest }),
-  ];
+  if (!plain) return null;
+  if (plain.needs_from.length > 0)
+    return choiceButton(label, async () => retryChoice(run, steps, latest, await get(path, { latest })), signal);
+  // No work is repeated either way. Keeping the steps also keeps the idempotency keys, and a model's answers.
+  const keeps = keepsWork(keep_steps);
+  const question = sentences(stepsLeftText(steps), repetitionsText(keeps ? keep_steps : plain), t("Retry this run?"));
+  return action(label, path, { body: { latest, keep_steps: keeps }, question: withTenant(question, run.tenant) });
 }
 
-export async function runActions(run, steps, workflow) {
+export async function runActions(run, steps, workflow, signal) {
   const path = `/runs/${run.id}`;
   if (run.state === "cancelling" || run.state === "succeeded") return null;
   // At a cap, the run is resumed by raising that cap.
   if (!run.ended_at && run.stopped) return cancelButton(path);
   if (!run.ended_at) return controls(path, run.state === "paused", run.tenant, stepsLeftText(steps));
   if (!hasRole("operator")) return null;
-  const buttons = await retryButtons(run, steps, false, t("Retry"), t("Retry, keeping stored steps"));
+  const retry = await retryButton(t("Retry"), run, steps, false, signal);
   const latest = workflow?.versions.findLast((version) => version.number in workflow.route);
-  if (!latest || latest.version === run.version) return buttons;
-  const labels = [t("Retry on the latest version"), t("Retry on the latest version, keeping stored steps")];
-  return [...buttons, ...(await retryButtons(run, steps, true, ...labels))];
+  if (!latest || latest.version === run.version) return retry;
+  return [retry, await retryButton(t("Retry on the latest version"), run, steps, true, signal)];
 }

@@ -1,12 +1,13 @@
-// Replay all the failed tasks that the filters of the list select.
-import { get, post } from "../lib/api.js";
+// Replay one task, or all the failed tasks that the filters of the list select.
+import { get, items, post } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { sleep } from "../lib/live.js";
 import { errorText } from "../lib/messages.js";
 import { hasRole } from "../lib/roles.js";
-import { busy, facts, link, table, withTenant } from "../lib/widgets.js";
+import { action, busy, facts, link, table, withTenant } from "../lib/widgets.js";
+import { carryOnEffect, choiceButton } from "./retry_choice.js";
 
 // A cancelled task can be replayed too, but someone has stopped it on purpose.
 const FAILED_STATES = ["failed", "lost"];
@@ -26,28 +27,53 @@ function firstOf(names) {
 export const lostNote = (count) =>
   t("Lost tasks are skipped, because they may have run already: {0}. Replay each from its own page.", number(count));
 
-/** Return the question before one task is replayed. */
-export function replayQuestion(task) {
-  const mayHaveRun = task.state === "lost" || task.has_lost_child;
-  const warning = mayHaveRun ? `${t("Its lost work may have run already, and would then run twice.")} ` : "";
-  return withTenant(warning + t("Replay this task?"), task.tenant);
+/** Say that a replay leaves out so many functions that went on to further steps after their failure. */
+export const wentOnNote = (count) =>
+  t(
+    "Tasks that went on to further steps after their failure are skipped: {0}. Replay each from its own page.",
+    number(count),
+  );
+
+async function replayChoice(task, lostWarning) {
+  const steps = await items(`/tasks/${task.id}/steps`);
+  const cause = t("It went on to further steps after its failure, which may have undone earlier ones.");
+  const effect = t("Starting over runs this step and all later ones again, with the same idempotency keys.");
+  return {
+    path: `/tasks/${task.id}/replay`,
+    tenant: task.tenant,
+    cause: lostWarning + cause,
+    carryOn: { effect: carryOnEffect() },
+    startOver: { effect, options: steps.map((step) => step.name) },
+  };
 }
 
-/** Return the matching failed tasks but steps, oldest first, their tenants, whether more may match, and the lost ones. */
+/** Return the button that replays one task. */
+export function replayTaskButton(task, signal) {
+  const mayHaveRun = task.state === "lost" || task.has_lost_child;
+  const warning = mayHaveRun ? `${t("Its lost work may have run already, and would then run twice.")} ` : "";
+  if (task.went_on_after_failure) return choiceButton(t("Replay"), () => replayChoice(task, warning), signal);
+  const question = withTenant(warning + t("Replay this task?"), task.tenant);
+  return action(t("Replay"), `/tasks/${task.id}/replay`, { question });
+}
+
+/** Return the matching failed tasks but steps, oldest first, their tenants, whether more may match, and those skipped. */
 async function matchingTasks(filters) {
   const ids = [];
   const lost = [];
+  const wentOn = [];
   const tenants = new Map();
   let cursor = null;
   do {
     const page = await get("/tasks", { ...filters, is_step: "false", order: "oldest", cursor, limit: PAGE_SIZE });
-    const failed = page.items.filter(isSafe);
+    const safe = page.items.filter(isSafe);
+    const failed = safe.filter((task) => !task.went_on_after_failure);
+    wentOn.push(...safe.filter((task) => task.went_on_after_failure).map((task) => task.id));
     ids.push(...failed.map((task) => task.id));
     for (const { tenant } of failed) tenants.set(tenant, (tenants.get(tenant) ?? 0) + 1);
     lost.push(...page.items.filter((task) => !isSafe(task)).map((task) => task.id));
     cursor = page.next;
   } while (cursor && ids.length < MAX_TASKS);
-  return { ids, tenants, hasMore: Boolean(cursor), lost };
+  return { ids, tenants, hasMore: Boolean(cursor), lost, wentOn };
 }
 
 /** Replay a task, and return the error if that fails. At the key's request limit, wait and try again. */
@@ -120,9 +146,12 @@ export function replayButton(filters, hint, signal) {
   const state = FAILED_STATES.filter((name) => !filters.state || filters.state.includes(name));
   if (!hasRole("operator") || !state.includes("failed")) return null;
   const onclick = busy(async () => {
-    const { ids, tenants, hasMore, lost } = await matchingTasks({ ...filters, state });
-    const withHint = (words) =>
-      [words, lost.length > 0 && lostNote(lost.length), firstOf(lost), hint].filter(Boolean).join("\n");
+    const { ids, tenants, hasMore, lost, wentOn } = await matchingTasks({ ...filters, state });
+    const skipped = [
+      lost.length > 0 && [lostNote(lost.length), firstOf(lost)],
+      wentOn.length > 0 && [wentOnNote(wentOn.length), firstOf(wentOn)],
+    ];
+    const withHint = (words) => [words, ...skipped.flat(), hint].filter(Boolean).join("\n");
     if (signal.aborted) return;
     if (!ids.length) throw new Error(withHint(t("No failed task matches these filters.")));
     const question = hasMore

@@ -28,7 +28,7 @@ import {
 import { hasParts } from "./batch/parts.js";
 import { chatLink } from "./chats.js";
 import { argumentsCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
-import { replayButton, replayQuestion } from "./task_replay.js";
+import { replayButton, replayTaskButton } from "./task_replay.js";
 import { liveText } from "./task_text.js";
 import { transcriptCard } from "./transcript/card.js";
 
@@ -195,10 +195,7 @@ export function taskPage({ root, id, signal }) {
     ]);
     const succeeded = task.state === "succeeded";
     const actions = task.ended_at
-      ? [
-          task.replayable && action(t("Replay"), `${path}/replay`, { question: replayQuestion(task) }),
-          task.has_open_undos && runUndosButton(path),
-        ]
+      ? [task.replayable && replayTaskButton(task, signal), task.has_open_undos && runUndosButton(path)]
       : controls(path, task.state === "paused", task.tenant);
     if (!root.childElementCount)
       root.append(top, transcript.notice, approvals.element, live.element, outcome, transcript.element, rest);
