@@ -224,7 +224,7 @@ class HandlerSpec(msgspec.Struct, frozen=True):
             one may be its `Serving`.
         versions: During a deploy that changes its arguments, its versions on the live copies. A task may fit any.
         limits_requests: Whether its limit counts the requests to a server, so that a whole request is a call by itself.
-        keep_slot: Whether its calls keep their slots and keys while they wait for models; None for only the keys.
+        keep_slot: Whether its calls keep their keys during a wait, and their slots for models; None for only the keys.
         outage_timeout_s: That setting of a model.
         fallback: For a model in whose place a fallback answers now, that fallback's handler.
     """

@@ -46,11 +46,13 @@ def shell_with(folder, *steps):
 
 @pytest.mark.slow
 @pytest.mark.regression
-def test_a_failed_command_offers_both_retries_and_the_plain_one_warns(tmp_path):
+def test_a_failed_command_offers_both_retries_and_a_plain_one_is_refused(tmp_path):
     shell = shell_with(tmp_path, {"id": "order", "handler": "jobs:order", "max_attempts": 1})
-    keeping, plain = re.findall(r"run: wsaios workflow (retry .*)", shell("run", "flow.json", status=1))
-    assert keeping == f"{plain} --keep-steps"
-    assert "warning: the durable functions of 'order' start over" in shell(*plain.split(), status=1)
+    keeping, over = re.findall(r"run: wsaios workflow (retry .*)", shell("run", "flow.json", status=1))
+    plain = keeping.removesuffix(" --keep-steps")
+    assert over == f"{plain} --from order"
+    assert "to carry on, pass --keep-steps; to start over, pass --from order" in shell(*plain.split(), status=2)
+    shell(*over.split(), status=1)
     assert "--from starts 'order' over" in shell(*keeping.split(), "--from", "order", status=2)
     (tmp_path / "template").touch()
     shell(*keeping.split(), "--detach")

@@ -1,4 +1,4 @@
-"""A retry with `keep_steps` continues durable functions, and a plain one says that they start over."""
+"""A retry with `keep_steps` continues durable functions, and one that would start them over has to name them."""
 
 import asyncio
 from contextlib import nullcontext
@@ -92,13 +92,49 @@ async def failed_beside(scheduler, shop, name):
     return run, next(view.task for view in steps if view.id == name)
 
 
-async def test_a_plain_retry_warns_that_stored_steps_run_again(scheduler, shop, caplog):
+async def test_a_retry_repeats_stored_steps_only_where_it_says_so(scheduler, shop, caplog):
     await scheduler.publish(flow(step("a"), name="child"))
-    run = await failed(scheduler, shop, flow({"id": "inner", "workflow": "child"}))
+    steps = [{"id": "inner", "workflow": "child"}, step("b"), {"id": "other", "handler": "check"}]
+    run = await failed(scheduler, shop, flow(*(given | {"on_failure": "fail_at_end"} for given in steps)))
+    for from_step in (None, "other"):
+        with pytest.raises(errors.NotPossible, match=r"keep_steps=True; .* from_step with each of 'b', 'inner'"):
+            await run.retry(from_step=from_step)
+    with pytest.raises(errors.NotPossible, match='from_step="inner"'):
+        await scheduler.replay(run.id, from_step="b")
+    await run.retry(from_step=["inner", "b"])
+    await run.result(60)
+    assert len(set(shop.charges)) == 4
+    assert "start over" not in caplog.text
+
+
+async def test_a_function_that_has_completed_no_step_needs_no_option(scheduler, shop):
+    async def receipt(name, context: Context):
+        await context.step("receipt", shop.check)
+
+    scheduler.add_handler("receipt", receipt, max_attempts=1)
+    run = await failed(scheduler, shop, flow(step("a", "receipt")))
     await run.retry()
     await run.result(60)
-    assert len(set(shop.charges)) == 2
-    assert "the durable functions of 'inner/a' start over" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "keep_steps, charged", [(False, ["a", "a", "bad", "bad", "good"]), (True, ["a", "bad", "bad", "good"])]
+)
+async def test_the_failed_elements_start_over_without_the_finished_ones(scheduler, shop, keep_steps, charged):
+    async def picky(name, context: Context):
+        await context.step("charge", shop.charge, name, context.key("charge"))
+        if name == "bad":
+            await context.step("receipt", shop.check)
+
+    scheduler.add_handler("picky", picky, max_attempts=1)
+    at_end = {"on_failure": "fail_at_end"}
+    each = {"id": "each", "handler": "picky", "foreach": "['good', 'bad']", "args": {"name": "${item}"}}
+    run = await failed(scheduler, shop, flow(each | at_end, step("a") | at_end))
+    with pytest.raises(errors.NotPossible, match=r"each of 'a', 'each\[failed\]'"):
+        await run.retry()
+    await run.retry(from_step=["each[failed]"] if keep_steps else ["each[failed]", "a"], keep_steps=keep_steps)
+    await run.result(60)
+    assert shop.names == charged
 
 
 @pytest.mark.parametrize("work", [{"handler": "order"}, {"workflow": "child"}], ids=["functions", "children"])
@@ -200,10 +236,12 @@ async def test_a_continued_function_tolerates_the_optional_step_before_it(schedu
     assert ([view.state for view in await run.steps()], shop.names) == (["failed", "succeeded"], ["a"])
 
 
-async def test_a_refusal_does_not_advise_naming_one_step_if_two_cannot_continue(scheduler, shop):
+async def test_a_refusal_names_every_step_that_cannot_continue(scheduler, shop):
     dependents = [step(name, depends_on=["a"], on_failure="fail_at_end") for name in "bc"]
     run = await failed(scheduler, shop, flow(step("a", on_failure="fail_at_end"), *dependents))
-    for from_step in (None, "b"):
-        with pytest.raises(errors.NotPossible, match="only one of the 2 steps that cannot continue") as refusal:
+    for from_step, advice in ((None, "with each of 'b', 'c'"), ("b", 'from_step="c"')):
+        with pytest.raises(errors.NotPossible, match=advice):
             await run.retry(keep_steps=True, from_step=from_step)
-        assert "add from_step" not in str(refusal.value)
+    await run.retry(keep_steps=True, from_step=["b", "c"])
+    await run.result(60)
+    assert shop.names == ["a", "b", "b", "c", "c"]

@@ -6,6 +6,7 @@ import pytest
 
 from wsaios import AsyncClient, Context, ModelOutput, Scheduler, errors
 from wsaios.kernel.ids import decode
+from wsaios.kernel.ports.events import Scope
 from wsaios.kernel.workflows.run import RetryPreview
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.workflow_warnings import retry_with_warnings
@@ -132,10 +133,12 @@ async def test_a_step_that_depends_on_more_runs_again(scheduler, shop, fields):
     assert sorted(shop.charges) == ["A", "B", "C"]
 
 
-@pytest.mark.parametrize("options", [{}, {"keep_steps": True, "from_step": "check"}])
+@pytest.mark.parametrize("options", [{"from_step": "charge"}, {"keep_steps": True, "from_step": "check"}])
 @pytest.mark.parametrize("foreach", ["steps.check.result", GOOD])
-async def test_a_plain_retry_and_one_from_the_failed_step_repeat_all(scheduler, shop, options, foreach):
+async def test_all_elements_are_repeated_only_from_a_named_step(scheduler, shop, options, foreach):
     run = await failed(scheduler, shop, flow(charge(foreach=foreach)))
+    with pytest.raises(errors.NotPossible, match='pass keep_steps=True; to start over, pass from_step="charge"'):
+        await run.retry()
     await run.retry(**options)
     await run.result(60)
     assert sorted(shop.charges) == ["A", "B", "C"]
@@ -209,10 +212,7 @@ async def test_a_batch_of_a_model_asks_only_about_the_mended_element(scheduler, 
 
 
 @pytest.mark.parametrize("scheduler", ["sqlite", "postgres"], indirect=True)
-@pytest.mark.parametrize("keep_steps, restarted", [(True, "'charge[1]'"), (False, "'charge'")])
-async def test_a_client_previews_a_version_with_a_new_input(
-    scheduler, shop, caplog, monkeypatch, keep_steps, restarted
-):
+async def test_a_client_previews_a_version_with_a_new_input(scheduler, shop, caplog, monkeypatch):
     steps = [CHECK, charge(other="${index + 1}")]
     await scheduler.publish({"name": "flow", "steps": steps})
     run = await failed(scheduler, shop, "flow")
@@ -221,19 +221,19 @@ async def test_a_client_previews_a_version_with_a_new_input(
     # The scheduler has imported the library. The client must not need it.
     monkeypatch.setitem(sys.modules, "cel", None)
     async with AsyncClient(scheduler.url) as client:
-        await client.retry(run.id, latest=True, keep_steps=keep_steps)
+        await client.retry(run.id, latest=True, keep_steps=True)
     assert (await run.result(60))["charge"] == ["A", "B", "C"]
-    assert f"the durable functions of {restarted} start over" in caplog.text
-    assert len(shop.charges) == (1 if keep_steps else 3)
+    assert "the durable functions of 'charge[1]' start over" in caplog.text
+    assert len(shop.charges) == 1
 
 
-async def test_a_plain_retry_says_that_its_preview_has_failed():
+async def test_a_retry_says_that_its_preview_has_failed():
     async def send(request):
         if isinstance(request, requests.PreviewRetry):
             raise errors.InvalidInput("preview", "out of order")
         return "running"
 
-    state, (warning,) = await retry_with_warnings(send, requests.PreviewRetry(1))
+    state, (warning,) = await retry_with_warnings(send, Scope("run", 1), latest=False, keep_steps=True)
     assert state == "running"
     assert "could not find out whether durable functions start over" in warning
     assert "out of order" in warning

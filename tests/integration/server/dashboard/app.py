@@ -61,6 +61,16 @@ async def order(name: str, context):
 
 
 @scheduler.handler(max_attempts=1)
+async def ship(name: str, context):
+    await context.step("charge", CHARGES.append, name)
+    try:
+        await context.step("ship", second_time, name)
+    finally:
+        await context.step("report", list)
+    return CHARGES.count(name)
+
+
+@scheduler.handler(max_attempts=1)
 async def release(name: str):
     await second_time(name)
 

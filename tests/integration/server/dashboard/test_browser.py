@@ -220,10 +220,8 @@ def test_a_run_is_approved_and_retried(served, page, key):
 @pytest.mark.regression
 def test_a_durable_step_continues_or_starts_over_after_a_question(served, page, key):
     http = served.client(key)
-    questions = []
-    page.on("dialog", lambda dialog: questions.append(dialog.message))
     sign_in(page, key)
-    for button, charges in {"Retry, keeping stored steps": 1, "Retry": 2}.items():
+    for button, charges in {"Carry on": 1, "Start over": 2}.items():
         definition = {"name": "shop", "steps": [{"id": "pay", "handler": "order", "args": {"name": unique()}}]}
         run = ok(http.post("/runs", json={"definition": definition}), 201)["id"]
         finished(http, f"/runs/{run}")
@@ -231,13 +229,11 @@ def test_a_durable_step_continues_or_starts_over_after_a_question(served, page, 
         shows_state(page, "failed")
         expect(page.get_by_role("button", name="Replay")).to_have_count(0)
         page.goto(f"#/runs/{run}")
+        press(page, "Retry")
+        expect(page.get_by_role("dialog")).to_contain_text("The stored steps of pay will run again")
         press(page, button)
         shows_state(page, "succeeded")
         assert ok(http.get(f"/runs/{run}"))["result"] == {"pay": charges}
-    assert [question.splitlines()[0] for question in questions] == [
-        "Steps that have not succeeded: 1. Retry this run?",
-        "Steps that have not succeeded: 1. The stored steps of pay will run again, with new idempotency keys. Retry?",
-    ]
 
 
 def test_a_retry_asks_before_it_repeats_a_succeeded_step(served, page, key):

@@ -50,6 +50,25 @@ def test_only_the_filtered_failed_tasks_are_replayed_and_refusals_have_reasons(s
     expect(dialog).to_have_count(0)
 
 
+@pytest.mark.regression
+@pytest.mark.parametrize("chinese, answer, charges", [(False, "Carry on", 1), (True, "Start over", 2)])
+def test_a_function_that_went_on_after_its_failure_is_replayed_after_a_choice(served, page, chinese, answer, charges):
+    key = served.new_key(unique(), "operator")
+    http = served.client(key)
+    task = failed_task(http, "ship")
+    assert "keep_steps" in ok(http.post(f"/tasks/{task}/replay"), 409)["detail"]
+
+    t = open_page(page, key, "#/tasks?state=failed", chinese=chinese)
+    press(page, t("Replay failed tasks"))
+    expect(page.locator("#notice")).to_contain_text(task)
+    page.goto(f"#/tasks/{task}")
+    press(page, t("Replay"))
+    expect(page.get_by_role("dialog").locator("option")).to_have_text(["charge", "ship", "report"])
+    press(page, t(answer))
+    expect(page.get_by_role("dialog")).to_have_count(0)
+    assert finished(http, f"/tasks/{task}")["result"] == charges
+
+
 def test_replaying_waits_at_the_request_limit_and_stops_at_an_outage(served, page):
     key = served.new_key(unique(), "operator")
     http = served.client(key)

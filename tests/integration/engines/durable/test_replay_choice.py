@@ -1,0 +1,131 @@
+"""A function that has gone on to further steps after its failure is replayed only if it's told what to keep."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from tests.integration.engines.durable.conftest import LIMIT_S
+from wsaios import Context, errors
+
+QUICK_RETRIES = {"max_attempts": 3, "backoff_initial_s": 0.001}
+
+
+class Shop:
+    def __init__(self):
+        self.effects = []
+        self.failures_left = 1
+
+    def note(self, text):
+        if text == "ship" and self.failures_left:
+            self.failures_left -= 1
+            raise OSError("the warehouse is closed")
+        self.effects.append(text)
+
+    async def order(self, context):
+        await context.step("charge", self.note, "charge")
+        try:
+            await context.step("ship", self.note, "ship")
+        except OSError:
+            await context.step("refund", self.note, "refund")
+            raise
+
+
+@pytest.fixture
+def shop(scheduler):
+    shop = Shop()
+
+    @scheduler.handler(**QUICK_RETRIES)
+    async def order(context: Context):
+        await shop.order(context)
+
+    @scheduler.handler(**QUICK_RETRIES)
+    async def in_a_step(context: Context):
+        await context.step("order", shop.order, context)
+
+    @scheduler.handler(**QUICK_RETRIES)
+    async def in_a_child(context: Context):
+        await context.call("order", order)
+
+    @scheduler.handler(**QUICK_RETRIES)
+    async def in_a_row(context: Context):
+        await context.call_many("orders", order, [{}])
+
+    @scheduler.handler(**QUICK_RETRIES)
+    async def after_gather(context: Context):
+        await context.step("charge", shop.note, "charge")
+        (error,) = await asyncio.gather(context.step("ship", shop.note, "ship"), return_exceptions=True)
+        if error:
+            await context.step("refund", shop.note, "refund")
+            raise RuntimeError("refunded") from error
+
+    @scheduler.handler(**QUICK_RETRIES)
+    def blocking(context: Context):
+        context.blocking.step("charge", shop.note, "charge")
+        try:
+            context.blocking.step("ship", shop.note, "ship")
+        except OSError:
+            context.blocking.step("refund", shop.note, "refund")
+            raise
+
+    return shop
+
+
+async def failed(scheduler, handler):
+    task = await scheduler.submit(handler)
+    with pytest.raises(errors.TaskFailed):
+        await task.result(LIMIT_S)
+    return task
+
+
+@pytest.mark.parametrize("handler", ["order", "in_a_step", "in_a_child", "in_a_row", "after_gather", "blocking"])
+async def test_a_refunded_order_is_shipped_only_with_keep_steps(scheduler, shop, handler):
+    task = await failed(scheduler, handler)
+    assert (await task.status()).went_on_after_failure
+    with pytest.raises(errors.NotPossible, match="to carry on, pass keep_steps=True; to start over, pass from_step"):
+        await scheduler.replay(task.id)
+    assert shop.effects == ["charge", "refund"]
+    await scheduler.replay(task.id, keep_steps=True)
+    await task.result(LIMIT_S)
+    assert shop.effects == ["charge", "refund", "ship"]
+    assert not (await task.status()).went_on_after_failure
+
+
+@pytest.mark.parametrize("from_step", ["charge", ["ship", "charge"]])
+async def test_starting_over_charges_again(scheduler, shop, from_step):
+    task = await failed(scheduler, "order")
+    await scheduler.replay(task.id, from_step=from_step)
+    await task.result(LIMIT_S)
+    assert shop.effects == ["charge", "refund", "charge", "ship"]
+
+
+async def test_a_bulk_replay_skips_and_counts_such_tasks(scheduler, shop, caplog):
+    task = await failed(scheduler, "order")
+    assert await scheduler.replay("all") == 0
+    assert "skipped 1 task that went on to further steps" in caplog.text
+    assert await scheduler.replay("all", keep_steps=True) == 1
+    await task.result(LIMIT_S)
+
+
+@pytest.mark.parametrize("before", ["a caught step", "a caught child", "a sleep"])
+async def test_other_failures_need_no_option(scheduler, shop, before):
+    shop.failures_left = 1 if before == "a sleep" else 2
+
+    @scheduler.handler(max_attempts=1)
+    async def deliver(context: Context):
+        with suppress(OSError, errors.TaskFailed):
+            if before == "a caught step":
+                await shop.order(context)
+            elif before == "a caught child":
+                await context.call("order", "order")
+        try:
+            await context.step("deliver", shop.note, "ship")
+        except OSError:
+            if before == "a sleep":
+                await context.sleep("pause", 0.001)
+            raise
+
+    task = await failed(scheduler, "deliver")
+    await scheduler.replay(task.id)
+    await task.result(LIMIT_S)
+    assert shop.effects.count("ship") == 1
