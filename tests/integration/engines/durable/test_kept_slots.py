@@ -84,7 +84,7 @@ class App:
 
 WAYS = {
     "context.sleep, context.wait_for": [App.by_sleep, App.by_event],
-    "context.call, context.call_many of a handler": [App.by_call_of_handler],
+    "context.call, context.call_many": [App.by_call_of_handler, App.by_call, App.by_call_many, App.by_blocking_call],
     "context.call, context.call_many of a model": [App.by_call, App.by_call_many, App.by_blocking_call],
     "a subtask's result, wait or as_completed": [App.by_result, App.by_wait, App.by_as_completed],
     "result in a regular def, if you run the scheduler yourself": [App.by_blocking_result],
@@ -121,7 +121,7 @@ async def test_each_wait_keeps_what_the_manual_says(url, row, way):
         await (plain_parent(context, waits) or app.probe())
 
     function = plain_parent if "blocking" in way.__name__ else parent
-    keep_slot = wait.endswith("keep_slot") or None
+    keep_slot = False if wait.endswith("keep_slot=False") else wait.endswith("keep_slot") or None
     app.scheduler.add_handler("parent", function, lane="own", running=1, timeout_s=3600, keep_slot=keep_slot)
     async with app.scheduler as scheduler:
         await scheduler.submit("parent", {"waits": True}, tenant="acme", concurrency_key="chat")
