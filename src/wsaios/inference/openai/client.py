@@ -7,7 +7,7 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncGenerator, Awaitable, Mapping
-from contextlib import closing
+from contextlib import closing, nullcontext
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from wsaios.inference.backend import OnAllowance
 from wsaios.inference.endpoints.api_key import Refusal
 from wsaios.inference.endpoints.failover import Warn
 from wsaios.inference.endpoints.server import Server
+from wsaios.inference.openai.abandoned_requests import NotingConnector, reporting_abandonment
 from wsaios.inference.openai.advice import proxy_advice, scheme_advice
 from wsaios.inference.openai.errors import (
     ApiError,
@@ -41,6 +42,8 @@ from wsaios.kernel.version import __version__
 from wsaios.system import sockets
 
 _RERANK: Final = "/rerank"
+_WITHOUT_OUTPUT: Final = frozenset({"/embeddings", _RERANK})
+"""The paths whose requests are billed only for their input."""
 _CONNECT_S: Final = 10.0
 _LIST_MODELS_S: Final = 3.0
 _KEEP_ALIVE_S: Final = 4.0
@@ -66,7 +69,7 @@ class HttpClient:
         self._timeout_s = timeout_s
         self._refuse_file_parts: set[str] = set()
         self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=_KEEP_ALIVE_S),
+            connector=NotingConnector(limit=0, keepalive_timeout=_KEEP_ALIVE_S),
             timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_S),
             cookie_jar=aiohttp.DummyCookieJar(),
             headers=_HEADERS,
@@ -79,8 +82,9 @@ class HttpClient:
     async def post(self, server: Server, path: str, body: Mapping[str, Any]) -> Any:
         """Send a request and return the decoded response."""
         try:
-            async with asyncio.timeout(self._timeout_s), await self._send(server, path, body) as response:
-                data = await response.read()
+            with nullcontext() if path in _WITHOUT_OUTPUT else reporting_abandonment():
+                async with asyncio.timeout(self._timeout_s), await self._send(server, path, body) as response:
+                    data = await response.read()
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._translated(server, error) from None
         read = list_or_document_of if path == _RERANK else document_of

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from wsaios.engines.invoke.usage import Metered, label_notes
 from wsaios.inference.endpoints.failover import on_unanswered
 from wsaios.inference.formats.endings import may_be_incomplete
+from wsaios.inference.openai.abandoned_requests import on_abandoned
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.streams.streamed_answer import StreamedAnswer, on_answer_started
 from wsaios.inference.openai.token_counts import counted
@@ -34,7 +35,8 @@ _COUNTS: Final = (
     "long_cache_write_tokens",
     "reasoning_tokens",
 )
-_UNANSWERED: Final = (ConnectionDropped, ResponseTimeout, asyncio.CancelledError)
+_GIVEN_UP: Final = (ResponseTimeout, asyncio.CancelledError)
+_UNANSWERED: Final = (ConnectionDropped, *_GIVEN_UP)
 
 
 class Meter:
@@ -69,11 +71,16 @@ class Meter:
         self._pieces: defaultdict[int, list[str | bytes]] = defaultdict(list)
         self._reasons: dict[int, str] = {}
         self._started: dict[int, StreamedAnswer] = {}
+        self._uncharged_abandoned = 0
 
     async def call(self, call: Call, inputs: Sequence[ModelInput]) -> Sequence[Answer]:
         """Return the outputs of `call`, and charge its requests however it ends."""
         try:
-            with on_unanswered.set(self._count_unanswered), on_answer_started.set(self._started.__setitem__):
+            with (
+                on_unanswered.set(self._count_unanswered),
+                on_answer_started.set(self._started.__setitem__),
+                on_abandoned.set(self._note_abandoned),
+            ):
                 outputs = await call(inputs)
         except UnusableAnswer as error:
             # Its token counts cover the whole request, so only the first row is charged.
@@ -111,6 +118,9 @@ class Meter:
         ending = None if reason is None else safe_name(reason)
         return Metered(result, Spend(truncated=int(cut_off), finish_reason=ending, cut_prompts=int(prompt_cut)), origin)
 
+    def _note_abandoned(self) -> None:
+        self._uncharged_abandoned += 1
+
     def _count_unanswered(self, inputs: Sequence[ModelInput], error: Exception) -> None:
         # A failover hides only errors from before the first piece, so any pieces came from a later endpoint.
         self._count(inputs, [error] * len(inputs), with_pieces=False)
@@ -139,8 +149,10 @@ class Meter:
                 self._reasons[given.row] = answer.finish_reason
             if unanswered or self._remote:
                 answer = _completed(answer, given, pieces, reported=known, broken=unanswered)
+            is_abandoned = self._uncharged_abandoned > 0 and isinstance(output, _GIVEN_UP)
+            self._uncharged_abandoned -= int(is_abandoned)
             for charge in self._charges_of(answer):
-                self._charge(given.row, charge)
+                self._charge(given.row, replace(charge, abandoned=True) if is_abandoned else charge)
 
     def _charges_of(self, answer: ModelOutput) -> list[Charge]:
         """Return the charge for a request, and one for each time that its provider has consulted another model."""

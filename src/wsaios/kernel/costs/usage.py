@@ -189,6 +189,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
         published_nanodollars: Its cost at the published price of the model that the answer names, if that has another
             price than the one that the scheduler knows.
         other_model: Set if these are the tokens of a model that the provider has consulted for the request.
+        abandoned: The request was unstreamed, and was sent and then cancelled or timed out, so its output is unknown.
     """
 
     handler: str
@@ -204,6 +205,7 @@ class Charge(msgspec.Struct, frozen=True, array_like=True, gc=False):
     stated_nanodollars: int | None = None
     published_nanodollars: int | None = None
     other_model: OtherModel | None = None
+    abandoned: bool = False
 
     def spend(self) -> Spend:
         """Return the usage of the request, without a cost."""

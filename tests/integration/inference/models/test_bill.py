@@ -13,7 +13,7 @@ from tests.integration.inference.models.single_tasks import LEDGER, finished
 from tests.integration.timeouts import deferred_timeouts
 from tests.polling import eventually
 from tests.unit.batches.bench import Listener
-from wsaios import Scheduler, Usage
+from wsaios import Context, Scheduler, Usage
 from wsaios.batches.run.file_run import BatchRun
 from wsaios.cli.batch.run import summary_lines
 from wsaios.cli.root import app
@@ -124,6 +124,34 @@ async def test_a_call_that_a_stop_cuts_off_marks_the_cost_as_a_lower_bound(servi
         (total,) = await scheduler.usage()
     assert (usage.calls, usage.lost, total.lost) == (1, 1, 1)
     assert "cost at least" in format_usage(usage)
+
+
+@pytest.mark.parametrize("ending, written", [("cancel", 500), ("not connected", 0), ("dropped", 0)])
+async def test_under_a_cap_an_abandoned_call_counts_the_average_answer(service, monkeypatch, ending, written):
+    arrived, released = threading.Event(), threading.Event()
+
+    async def never_connect(*_, **__):
+        arrived.set()
+        await asyncio.Event().wait()
+
+    async def ask_twice(context: Context):
+        await context.call("first", "model/chat", PROMPT)
+        service.script = lambda _: Reply(0) if ending == "dropped" else (arrived.set(), released.wait(60), None)[-1]
+        if ending == "not connected":
+            monkeypatch.setattr("aiohttp.TCPConnector.connect", never_connect)
+        await context.call("second", "model/chat", PROMPT, max_attempts=1)
+
+    service.script = lambda _: answer({"prompt_tokens": 100, "completion_tokens": 500})
+    async with Scheduler(LEDGER) as scheduler:
+        scheduler.add_model("chat", base_url=service.url, price=PRICE)
+        scheduler.add_handler("ask_twice", ask_twice)
+        task = await scheduler.submit("ask_twice", max_cost=100, max_attempts=1)
+        if ending != "dropped":
+            await asyncio.to_thread(arrived.wait, 60)
+            await scheduler.cancel(task)
+        total, *_ = await eventually(scheduler.usage, lambda totals: totals[0].calls == 2)
+        released.set()
+    assert (total.output_tokens, total.estimated) == (500 + written, 1)
 
 
 async def test_a_request_that_was_refused_or_never_sent_is_free(service):

@@ -40,7 +40,7 @@ class Emitted(msgspec.Struct):
 
 
 class Signal(Body):
-    """An event for waiting steps. Either `event` or `step` identifies the step."""
+    """An event for waiting steps. Give `step` if several steps of a run wait for `event` with the same filter."""
 
     event: Filter = ""
     data: Any = None

@@ -7,9 +7,9 @@ import pytest
 
 from tests.unit.scheduler.core.dispatch.model_job import MODEL, Job
 from wsaios.config.sections.prices import Price
-from wsaios.kernel.costs.usage import DAY_US, NOTHING, Cap, Spend
+from wsaios.kernel.costs.usage import DAY_US, NOTHING, Cap, Charge, Spend
 from wsaios.kernel.ports.engine import Ended, SlotReleased, Verdict
-from wsaios.kernel.ports.events import DefineBatch, HandlerRegistered, Reported, SetQuotas
+from wsaios.kernel.ports.events import Act, DefineBatch, HandlerRegistered, Reported, Scope, SetQuotas
 from wsaios.kernel.tasks.task import HandlerSpec, NewTask, Stage
 from wsaios.scheduler.core.dispatch.spending.cap_account import FIRST_CALLS
 from wsaios.scheduler.core.dispatch.spending.caps import SILENT_ROWS
@@ -366,3 +366,43 @@ def test_a_free_stage_of_a_capped_batch_runs_more_rows_at_once():
     job.add(100, NewTask("ask", b"", then=(Stage(MODEL),)), token_budget=1000)
     job.pay(lambda: 0)
     assert job.peak > FIRST_CALLS
+
+
+def abandon(job):
+    """Cancel the running call, and report it as a request that was sent and has got no answer."""
+    (attempt,) = job.works.pop(0).attempts
+    job.ask(lambda token: Act(token, "cancel", Scope("task", attempt.task)))
+    # Another call makes the core look at the reservations before the report arrives.
+    online(job, 1, max_tokens=10**6)
+    charge = Charge(MODEL, 50, estimated=True, abandoned=True)
+    report = Ended(attempt.task, attempt.fence, Verdict.CANCELLED, spend=charge.spend(), charges=(charge,))
+    job.step(Reported(None, [report]))
+
+
+def answer(job, output_tokens):
+    (attempt,) = job.works.pop(0).attempts
+    spend = Charge(MODEL, 0, output_tokens).spend()
+    job.step(Reported(None, [Ended(attempt.task, attempt.fence, Verdict.SUCCEEDED, b"1", spend=spend)]))
+
+
+@pytest.mark.parametrize(
+    "body, average, tokens",
+    [({"max_tokens": 300, "n": 2}, 70, 600), ({"max_tokens": 5}, 70, 5), ({}, 70, 70), ({}, 0, 1000)],
+)
+def test_an_abandoned_online_call_counts_at_what_it_had_reserved(body, average, tokens):
+    job = Paying(0)
+    job.step(SetQuotas({"*": Cap(10**7)}))
+    if average:
+        online(job, 1)
+        answer(job, average)
+    online(job, 1, **body)
+    abandon(job)
+    spent = job.core.cycle.caps.accounts["default"].spent
+    assert (spent.input_tokens, spent.tokens, spent.estimated) == (50, 50 + average + tokens, 1)
+
+
+def test_an_abandoned_row_counts_at_the_average_of_its_batch():
+    job = Paying(3, token_budget=10_000)
+    answer(job, 70)
+    abandon(job)
+    assert job.core.cycle.caps.accounts[job.batch].spent.output_tokens == 140

@@ -49,6 +49,7 @@ class _Estimate(msgspec.Struct):
 
     rows: int = 0
     tokens: float = 0.0
+    output_tokens: float = 0.0
     nanocost: float = 0.0
     size_tokens: float = 0.0
     size_nanocost: float = 0.0
@@ -91,6 +92,7 @@ class CapAccount:
         estimate.rows += 1
         weight = 1 / min(estimate.rows, _RECENT_ROWS)
         estimate.tokens += (spend.tokens - estimate.tokens) * weight
+        estimate.output_tokens += (spend.output_tokens - estimate.output_tokens) * weight
         estimate.nanocost += (spend.nanocost - estimate.nanocost) * weight
         estimate.size_tokens += (size.tokens - estimate.size_tokens) * weight
         estimate.size_nanocost += (size.nanocost - estimate.size_nanocost) * weight
@@ -98,6 +100,10 @@ class CapAccount:
     def has_average(self, handler: str) -> bool:
         """Return whether a row of a handler has been measured."""
         return handler in self._estimates
+
+    def average_output(self, handler: str) -> int:
+        """Return the output tokens that a running call of a handler reserves; 0 until a row has been measured."""
+        return round(self._estimates.get(handler, _Estimate()).output_tokens)
 
     def reserved_by(self, running: Mapping[str, int]) -> Spend:
         """Return what running rows reserve. `running` counts them by handler."""

@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from wsaios.kernel.batches.batch_definition import Stop, definition_of, handlers_of
-from wsaios.kernel.costs.accounts import ACCOUNTS, kind_of, prefix_of, statement_of
+from wsaios.kernel.costs.accounts import ACCOUNTS, Lineage, kind_of, prefix_of, statement_of
 from wsaios.kernel.costs.usage import (
     BY_BATCH,
     BY_TENANT,
@@ -19,6 +19,7 @@ from wsaios.kernel.costs.usage import (
     QUOTA_USED_UP,
     TOKENS,
     Cap,
+    Charge,
     Spend,
     Subtotal,
     period_of,
@@ -215,6 +216,24 @@ class Caps:
         cap = self._cap_of(shard.batch) if shard.handler.startswith(MODEL) and shard.batch in self.accounts else None
         if cap is not None and (not spend.tokens or (cap.nanocost is not None and spend.unpriced)):
             self.accounts[shard.batch].uncounted = UNCOUNTED
+
+    def as_reserved(self, task_id: int, shard: Shard, lineage: Lineage, charge: Charge) -> Charge:
+        """Return the charge of an abandoned request with the tokens that it had reserved, if it ran under a cap.
+
+        Otherwise a client with a short timeout could run up any bill without using up its quota.
+        """
+        of_tenant = self.accounts.get(shard.tenant)
+        batches = (decode(name, "batch") for name in lineage.charged if kind_of(name) == "batch")
+        accounts = [
+            of_tenant,
+            *map(self.accounts.get, (shard.batch, *batches)),
+            *map(self.account_chain.book.loaded.get, lineage.charged),
+        ]
+        average = max((account.average_output(shard.handler) for account in accounts if account), default=0)
+        own_size = None if of_tenant is None else self._gateway_sizes.size(shard.tenant, of_tenant, task_id)
+        size = own_size or charge
+        input_tokens = max(charge.input_tokens, size.input_tokens)
+        return msgspec.structs.replace(charge, input_tokens=input_tokens, output_tokens=size.output_tokens or average)
 
     def record_below(self, task_id: int, names: list[str], handler: str, spend: Spend, *, whole: bool) -> None:
         """Add a call's usage to the accounts of the work above it."""

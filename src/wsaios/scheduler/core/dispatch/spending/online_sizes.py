@@ -7,7 +7,6 @@ import msgspec
 
 from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.kernel.costs.usage import NOTHING, Charge, Spend
-from wsaios.kernel.states import State
 from wsaios.kernel.storage.blobs import resolved_size
 from wsaios.kernel.tasks.task import NewTask
 from wsaios.scheduler.core.dispatch.spending.cap_account import CapAccount
@@ -66,13 +65,18 @@ class OnlineSizes:
         """Forget a call that has been refused."""
         self._sizes.get(tenant, {}).pop(task_id, None)
 
+    def size(self, tenant: str, account: CapAccount, task_id: int) -> Charge | None:
+        """Return the tokens that a call reserves by its own size. Its output is 0 if the model's average stands in."""
+        size = self._sizes.get(tenant, {}).get(task_id)
+        if size is None or size.output_tokens or account.has_average(size.handler):
+            return size
+        return msgspec.structs.replace(size, output_tokens=ASSUMED_OUTPUT_TOKENS)
+
     def beyond_average(self, tenant: str, account: CapAccount, task_id: int) -> Spend:
         """Return what a call reserves in addition to the average of its model, which every running row reserves."""
-        size = self._sizes.get(tenant, {}).get(task_id)
+        size = self.size(tenant, account, task_id)
         if size is None:
             return NOTHING
-        if not size.output_tokens and not account.has_average(size.handler):
-            size = msgspec.structs.replace(size, output_tokens=ASSUMED_OUTPUT_TOKENS)
         average = account.reserved_by({size.handler: 1})
         spec = self._table.executor.handlers.get(size.handler)
         nanocost = 0 if spec is None or spec.price is None else spec.price.most_nanocost(size, self._table.now_us)
@@ -80,12 +84,17 @@ class OnlineSizes:
         return Spend(tokens=max(0, tokens - average.tokens), nanocost=max(0, nanocost - average.nanocost))
 
     def reserved(self, tenant: str, account: CapAccount) -> Spend:
-        """Return the sum of `beyond_average` for a tenant's running calls, and forget the calls that have finished."""
-        sizes = self._sizes.get(tenant, {})
+        """Return the sum of `beyond_average` for a tenant's running calls, and forget the calls that have finished.
+
+        A call runs until its end is reported, which may be after its task was cancelled.
+        """
+        if not (sizes := self._sizes.get(tenant)):
+            return NOTHING
+        running_tasks = {task_id for (task_id, _), _ in self._table.executor.slots.calls(released=True)}
         total = NOTHING
         for task_id in list(sizes):
-            if (task := self._table.tasks.get(task_id)) is None:
-                del sizes[task_id]
-            elif task.state == State.RUNNING:
+            if task_id in running_tasks:
                 total += self.beyond_average(tenant, account, task_id)
+            elif task_id not in self._table.tasks:
+                del sizes[task_id]
         return total
