@@ -1,0 +1,248 @@
+"""`wsaios serve` on one ledger with workers, commands and other services."""
+
+import itertools
+import re
+import signal
+from collections import Counter
+
+import httpx
+import pytest
+
+from tests.integration.sdk.app_workers.helpers import APP
+from tests.polling import until
+from tests.servers.output import has_crash
+from tests.servers.wsaios_copy import TIMEOUT_S
+from tests.servers.wsaios_serve import ADMIN_KEY
+
+pytestmark = pytest.mark.slow
+
+ROWS = """
+from copied_app import wait_for_release
+
+
+def work(name):
+    wait_for_release(name)
+    return name
+"""
+# Its calls wait for the test, so a stop would use up any longer grace period.
+HASTY_APP = """
+from wsaios import Scheduler
+
+import copied_app
+import rows
+
+scheduler = Scheduler(grace_s=0.1)
+scheduler.add_handler("hold", copied_app.hold)
+scheduler.add_handler("rows:work", rows.work, running=1)
+"""
+MODEL = '[models.chat]\nmodel = "small"\nbase_url = "http://127.0.0.1:{port}/v1"\n'
+WORKFLOW = """
+name: waiting
+steps:
+  - {id: wait, handler: "rows:work", args: {name: step-1}}
+"""
+ROW_NAMES = ["open-1", "open-2", "row-3", "row-4", "row-5"]
+BATCH = ("batch", "run", "rows.csv", "--handler", "rows:work", "--out", "out.csv")
+ON_OWN_SCHEDULER = ("--running", 1, "--grace", 0.1)
+COMMANDS = {
+    "work": ("work", "--app", "hasty:scheduler"),
+    "serve": ("serve", "--port", 0),
+    "serve --app": ("serve", "--port", 0, "--app", "hasty:scheduler"),
+    "batch run": BATCH,
+}
+WORKERS = {"work", "serve --app"}
+# A batch that a service has refused never runs, and two batches are no concern of the service.
+PAIRS = [
+    pair
+    for pair in itertools.product(COMMANDS, repeat=2)
+    if pair not in {("serve", "batch run"), ("batch run", "batch run")}
+]
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path):
+    (tmp_path / "rows.py").write_text(ROWS)
+    (tmp_path / "hasty.py").write_text(HASTY_APP)
+    (tmp_path / "rows.csv").write_text("\n".join(["name", *ROW_NAMES]))
+    (tmp_path / "open").touch()
+
+
+def start(site, *arguments):
+    """Start a command, and wait until it serves, works, or is in the middle of its batch."""
+    process = site.start(*arguments, env={"WSAIOS_API_KEY": ADMIN_KEY})
+    if arguments[0] == "batch":
+        until(lambda: site.calls("row-3") or process.process.poll() is not None)
+        assert process.process.poll() is None, process.output
+        return process
+    return process.wait_for("Ctrl-C stops")
+
+
+def api_of(site, service, key=ADMIN_KEY):
+    url = re.search(r"serving .* on (http://\S+)", service.output)[1]
+    headers = {"Authorization": f"Bearer {key}"}
+    return site.enter_context(httpx.Client(base_url=f"{url}/api/v1", headers=headers, timeout=60, trust_env=False))
+
+
+def chat(api):
+    body = {"model": "chat", "messages": [{"role": "user", "content": "hello"}]}
+    return api.post(api.base_url.join("/v1/chat/completions"), json=body)
+
+
+def wait_for_leader(api, kind):
+    return until(lambda: api.get("/leader").json(), lambda leader: leader["kind"] == kind)
+
+
+def call_counts(site):
+    return Counter(name for name, _ in site.calls(""))
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGKILL], ids=["stopped", "killed"])
+@pytest.mark.parametrize("ending", [0, 1], ids=["first", "second"])
+@pytest.mark.parametrize("pair", PAIRS, ids=" then ".join)
+def test_no_work_is_lost_stranded_or_repeated_when_either_of_two_processes_ends(site, pair, ending, how):
+    tasks = [site.client.submit("hold", {"name": f"task-{number}"}) for number in range(3)]
+    batch_leads = pair[0] == "batch run"
+    processes = [start(site, *COMMANDS[pair[0]], *(ON_OWN_SCHEDULER if batch_leads else ()))]
+    processes.append(start(site, *COMMANDS[pair[1]]))
+    if WORKERS & set(pair) and not batch_leads:
+        until(lambda: len(site.calls("task")) == len(tasks))
+    apis = {at: api_of(site, processes[at]) for at, kind in enumerate(pair) if kind.startswith("serve")}
+    for api in apis.values():
+        assert [api.get(f"/tasks/{task.id}").status_code for task in tasks] == [200] * len(tasks)
+        assert len(api.get("/batches").json()["items"]) == pair.count("batch run")
+
+    in_flight = {name for name in call_counts(site) if not name.startswith("open")}
+    if how == signal.SIGKILL:
+        processes[ending].kill()
+    else:
+        processes[ending].process.send_signal(how)
+        processes[ending].exit_status()
+    site.release("task")
+    site.release("row")
+    survivor = pair[1 - ending]
+    if survivor == "batch run" and batch_leads:
+        assert processes[0].exit_status() == 0, processes[0].output
+    if survivor not in WORKERS:
+        start(site, *COMMANDS["work"])
+    site.release("task", tasks)
+
+    if survivor == "batch run":
+        assert processes[1 - ending].exit_status() == 0, processes[1 - ending].output
+    elif "batch run" in pair:
+        if how == signal.SIGINT:
+            assert not site.calls("row-5")
+        repeated = site.start(*BATCH)
+        assert repeated.exit_status() == 0, repeated.output
+    counts = call_counts(site)
+    assert set(counts) == {"task-0", "task-1", "task-2", *(ROW_NAMES if "batch run" in pair else ())}
+    assert {name: count for name, count in counts.items() if count > 1 + (name in in_flight)} == {}
+    if (api := apis.get(1 - ending)) is not None:
+        assert [api.get(f"/tasks/{task.id}").json()["state"] for task in tasks] == ["succeeded"] * len(tasks)
+    for process in processes:
+        assert not has_crash(process.output), process.output
+
+
+@pytest.mark.regression
+@pytest.mark.sample(1)
+def test_a_service_gives_way_to_a_worker_and_never_takes_the_ledger_back(site, unused_tcp_port):
+    (site.folder / "wsaios.toml").write_text(MODEL.format(port=unused_tcp_port))
+    service = start(site, *COMMANDS["serve"])
+    api = api_of(site, service)
+    assert api.get("/leader").json()["kind"] == "self"
+    worker = start(site, *COMMANDS["work"])
+    assert site.run("hold", {"name": "open-1"}) == worker.pid
+    leader = wait_for_leader(api, "scheduler")
+    assert leader == {"kind": "scheduler", "name": "worker of hasty:scheduler", "pid": worker.pid, "takes_over": False}
+
+    worker.kill()
+    wait_for_leader(api, "none")
+    service.wait_for("no scheduler leads the ledger, so no task runs")
+    refused = chat(api)
+    assert refused.status_code == 503
+    assert "no scheduler leads the ledger" in refused.json()["error"]["message"]
+    assert [task["handler"] for task in api.get("/tasks").json()["items"]] == ["hold"]
+    for path in ("/overview", "/attention", "/triggers", "/goals", "/limits", "/policy", "/workers", "/alerts"):
+        assert api.get(path).status_code == 200, path
+    assert api.get("/leader").json()["kind"] == "none"
+
+
+@pytest.mark.sample(1)
+def test_a_service_with_functions_of_its_own_keeps_the_ledger(site):
+    service = start(site, *COMMANDS["serve"], "--handler", "rows:work")
+    start(site, *COMMANDS["work"]).wait_for("this worker gets no tasks")
+    assert site.run("rows:work", {"name": "open-1"}) == "open-1"
+    assert site.calls("open") == [("open-1", service.pid)]
+
+
+@pytest.mark.regression
+def test_beside_a_batch_a_new_key_can_control_it_but_cannot_add_work(site, unused_tcp_port):
+    (site.folder / "wsaios.toml").write_text(MODEL.format(port=unused_tcp_port))
+    command = start(site, *BATCH, *ON_OWN_SCHEDULER)
+    service = site.start(*COMMANDS["serve"]).wait_for("won't take over")
+    api = api_of(site, service, re.search(r"wsk_\w+", service.output)[0])
+    leader = f"batch run of rows.csv (pid {command.pid})"
+    assert leader in service.output
+
+    submitted = api.post("/tasks", json={"handler": "model/chat", "arguments": {"prompt": "hello"}})
+    for refused in (submitted, chat(api), api.put("/state/colour", json={"value": "red"})):
+        assert refused.status_code == 503
+        assert leader in refused.text
+    for path in ("/overview", "/attention", "/triggers", "/goals", "/limits", "/policy", "/state", "/usage"):
+        assert api.get(path).status_code == 200, path
+    (batch,) = api.get("/batches").json()["items"]
+    for verb in ("pause", "resume"):
+        assert api.post(f"/batches/{batch['id']}/{verb}").status_code == 200
+    site.release("row")
+    assert command.exit_status() == 0
+
+
+@pytest.mark.sample(1)
+def test_beside_a_workflow_command_the_service_shows_its_run_and_refuses_gateway_calls(site, unused_tcp_port):
+    (site.folder / "wsaios.toml").write_text(MODEL.format(port=unused_tcp_port))
+    (site.folder / "waiting.yaml").write_text(WORKFLOW)
+    command = site.start("workflow", "run", "waiting.yaml")
+    until(lambda: site.calls("step") or command.process.poll() is not None)
+    api = api_of(site, start(site, *COMMANDS["serve"]))
+    assert [run["state"] for run in api.get("/runs").json()["items"]] == ["running"], command.output
+    refused = chat(api)
+    assert refused.status_code == 503
+    assert f"workflow run (pid {command.pid})" in refused.text
+    site.release("step")
+    assert command.exit_status() == 0
+    wait_for_leader(api, "none")
+
+
+def test_a_batch_that_a_service_cannot_run_is_told_a_command_that_works(sqlite_site):
+    site = sqlite_site
+    site.release("row")
+    service = start(site, *COMMANDS["serve"])
+    refused = site.start(*BATCH)
+    assert refused.exit_status() == 2
+    service.kill()
+    start(site, *re.search(r"restart it as `wsaios (.*?)`", refused.output)[1].split(), "--port", 0)
+    assert site.start(*BATCH).exit_status() == 0
+    assert call_counts(site) == dict.fromkeys(ROW_NAMES, 1)
+
+
+@pytest.mark.regression
+@pytest.mark.sample(1)
+def test_a_served_application_runs_handlers_in_its_own_process_until_a_worker_joins(site):
+    with (site.folder / "copied_app.py").open("a") as source:
+        source.write("\n@scheduler.handler()\nasync def process_id():\n    return os.getpid()\n")
+    service = start(site, "serve", "--port", 0, "--app", APP)
+    assert site.run("process_id") == service.pid
+    assert site.client.workers().items == []
+    early = site.hold("hold_async", "early", 4)
+
+    worker = site.copy()
+    site.workers(2)
+    late = site.hold("hold_async", "late", 4)
+    assert set(site.release("early", early)) == {service.pid}
+    late += site.hold("hold_async", "later", 4)
+    site.release("later")
+    assert set(site.release("late", late)) == {service.pid, worker.pid}
+    assert set(call_counts(site).values()) == {1}
+    service.process.terminate()
+    assert service.process.wait(TIMEOUT_S) == 0
+    assert site.run("double", {"number": 2}) == 4
