@@ -11,6 +11,7 @@ from tests.compatibility.stored import LEDGERS, SETTINGS, restore
 from tests.forking import forked
 from wsaios import AsyncClient, Client, Context, FairShare, Limit, Rate, Scheduler, errors, policies
 from wsaios.kernel.storage.record import Record
+from wsaios.scheduler import requests
 from wsaios.scheduler.api.records import Records
 from wsaios.transport.offline import migrate_if_older
 
@@ -173,6 +174,26 @@ async def test_a_client_cannot_read_an_older_schema_until_its_first_write_has_mi
         assert [each.key for each in await records.scan(after="b/3", descending=True)] == ["b/1", "a"]
         with pytest.raises(errors.InvalidInput, match="1000 bytes"):
             await records.put("x" * 1000, b"")
+
+
+@pytest.mark.parametrize("release", ["53d0bd8", "65dde4a5b"], indirect=True)
+def test_requests_that_only_read_never_migrate_a_ledger(url):
+    reading = [
+        requests.ListTriggers(),
+        requests.ListGoals(),
+        requests.LimitBy(),
+        requests.OrderBy(),
+        requests.Erase("acme", dry_run=True),
+        requests.BackfillTrigger("nightly", "2026-01-01", "2026-01-02", dry_run=True),
+    ]
+    with Client(url) as client:
+        for request in reading:
+            with pytest.raises(errors.LedgerUnavailable, match="start a scheduler on it once"):
+                client._wait(client._inner.asked(request))  # noqa: SLF001
+        with pytest.raises(errors.LedgerUnavailable, match="start a scheduler on it once"):
+            client.state.get("colour")
+        client.state.set("colour", "red")
+        assert client.state.get("colour") == "red"
 
 
 @pytest.mark.parametrize("release", ["53d0bd8"], indirect=True)

@@ -3,12 +3,14 @@
 from typing import Any, cast
 
 from wsaios.bootstrap.settings import Settings
-from wsaios.kernel.errors import MissingExtra
+from wsaios.kernel.errors import LedgerUnavailable, MissingExtra
 from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.kernel.ports.ledger import Ledger, Reads, RecoveryState
 from wsaios.ledger.leadership import SERVICE, Holder, holder_of
 from wsaios.ledger.location import is_service, ledger_url, locate
 from wsaios.ledger.sqlite import SqliteLedger
+from wsaios.ledger.sqlite.schema import stored_version_of
+from wsaios.ledger.statements import migrations
 
 
 class TemporaryLedger(SqliteLedger):
@@ -72,6 +74,18 @@ def remote_holder(url: str) -> Holder | None:
     """
     holder: Holder | None = cast("Any", ledger_of(url, Settings())).holder()
     return holder
+
+
+def refuse_older_schema(url: str) -> None:
+    """Raise `LedgerUnavailable` if leading a ledger would migrate it, after which its own release cannot open it."""
+    location = locate(url)
+    if location.remote:
+        stored = cast("Any", ledger_of(url, Settings())).schema_version()
+    else:
+        stored = 0 if location.path is None else stored_version_of(location.name, location.path)
+    known = len(migrations("postgres" if location.remote else "sqlite"))
+    if 0 < stored < known:
+        raise LedgerUnavailable.older(location.name, stored, known)
 
 
 def live_leader(ledger: str | None) -> Holder | None:

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from wsaios.bootstrap.ledgers import refuse_older_schema
 from wsaios.bootstrap.settings import Settings
 from wsaios.bootstrap.wiring import Wiring
 from wsaios.engines.invoke.handlers import Handlers
@@ -74,8 +75,7 @@ class OfflineAccess:
         if request.writes:
             self._check(request)
             if request.only_reads():
-                # Leading would migrate an older ledger, which its own release could then no longer open.
-                await self.reader().ask(ListBatches(1))
+                await asyncio.to_thread(refuse_older_schema, self._url)
             return await self.run_as_leader(lambda dispatcher: dispatcher.ask(request), changes=request.changes())
         reader = self.reader()
         try:

@@ -37,6 +37,12 @@ def version_of(connection: apsw.Connection, ledger: str) -> int:
     return stored_version
 
 
+def stored_version_of(ledger: str, path: Path) -> int:
+    """Return what `version_of` does for an existing file, without its lock."""
+    with translated(ledger, path), closing(connect_reader(path)) as connection:
+        return version_of(connection, ledger)
+
+
 def upgrade(connection: apsw.Connection, ledger: str, failpoint: Failpoint = nothing) -> None:
     """Switch to write-ahead logging, and apply the missing migrations, all or none. The caller holds the ledger's lock.
 

@@ -113,11 +113,8 @@ def test_no_work_is_lost_stranded_or_repeated_when_either_of_two_processes_ends(
         assert len(api.get("/batches").json()["items"]) == pair.count("batch run")
 
     in_flight = {name for name in call_counts(site) if not name.startswith("open")}
-    if how == signal.SIGKILL:
-        processes[ending].kill()
-    else:
-        processes[ending].process.send_signal(how)
-        processes[ending].exit_status()
+    processes[ending].signal_group(how)
+    processes[ending].exit_status()
     site.release("task")
     site.release("row")
     survivor = pair[1 - ending]
@@ -132,7 +129,7 @@ def test_no_work_is_lost_stranded_or_repeated_when_either_of_two_processes_ends(
     elif "batch run" in pair:
         if how == signal.SIGINT:
             assert not site.calls("row-5")
-        repeated = site.start(*BATCH)
+        repeated = site.start(*BATCH, "--resume")
         assert repeated.exit_status() == 0, repeated.output
     counts = call_counts(site)
     assert set(counts) == {"task-0", "task-1", "task-2", *(ROW_NAMES if "batch run" in pair else ())}
