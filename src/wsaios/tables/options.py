@@ -111,7 +111,8 @@ class TableOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
                 reason = f"must be blank, headers or hidden, or several with commas between them, not {given!r:.80}"
                 raise InvalidInput(option(name), reason)
         if both := set(self.skipped).intersection(self.included):
-            reason = f"{min(both)} is also in " + option("skip") + "; pass it to only one of the two"
+            kind = min(both)
+            reason = "contradicts " + option("skip", kind) + "; choose only one of the two"
             raise InvalidInput(option("include"), reason, code="conflict")
 
 

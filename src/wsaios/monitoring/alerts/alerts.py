@@ -38,7 +38,11 @@ class AlertLog:
         firing = {(alert.name, alert.subject): alert for alert in self.firing()}
         holding = {}
         for key, condition in {(condition.name, condition.subject): condition for condition in conditions}.items():
-            holding[(firing.pop(key, None) or self._fire(condition, now_s)).id] = condition
+            alert = firing.pop(key, None) or self._fire(condition, now_s)
+            holding[alert.id] = condition
+            # A measurement stays as it was when the alert fired, or every sample would be a write.
+            if alert.message != condition.message and not (condition.value or alert.value):
+                self._put(replace(alert, message=condition.message))
         self._unconfirmed = self._unconfirmed - holding.keys() if now_s < self._resume_until_s else set()
         for alert in firing.values():
             if alert.id not in self._unconfirmed:

@@ -52,8 +52,9 @@ class WrongValue(msgspec.Struct, omit_defaults=True):
 class Problem(msgspec.Struct, omit_defaults=True):
     """An error, as in RFC 9457. `type` ends in the name of the error; `errors` lists every wrong value.
 
-    `code` is the cause for programs, and `options` are the options that `detail` names. If a file's encoding is
-    ambiguous, `readings` has a sample of its text for each likely encoding.
+    `code` is the cause for programs, `field` is the invalid field with which `detail` begins, and `options` are the
+    options that `detail` names. If a file's encoding is ambiguous, `readings` has a sample of its text for each likely
+    encoding.
     """
 
     type: str
@@ -64,6 +65,7 @@ class Problem(msgspec.Struct, omit_defaults=True):
     code: str = ""
     options: list[str] = []
     readings: dict[str, str] = {}
+    field: str = ""
 
 
 def status_of(error: Exception) -> int:
@@ -107,15 +109,21 @@ def problem_of(error: Exception) -> Problem:
         detail = "the scheduler is not available; try again, or see the server's log"
     options = [] if is_private(error) else [field_spelling(Option(name)) for name in error.options]
     readings = dict(error.readings) if isinstance(error, errors.InputError) else {}
-    return Problem(
-        f"urn:wsaios:error:{name}", title, status, detail, _wrong_values(error), error.code, options, readings
-    )
+    kind = f"urn:wsaios:error:{name}"
+    return Problem(kind, title, status, detail, _wrong_values(error), error.code, options, readings, _field_of(error))
 
 
 def problem_response(error: Exception) -> Response:
     """Return the answer to a request that failed."""
     problem = problem_of(error)
     return Response(msgspec.json.encode(problem), problem.status, headers_of(error), MEDIA_TYPE)
+
+
+def _field_of(error: errors.WsaiosError) -> str:
+    # The field of an error in a file is a place in that file.
+    if isinstance(error, errors.InvalidInput) and not isinstance(error, errors.InputError):
+        return field_spelling(Option(error.field))
+    return ""
 
 
 def _wrong_values(error: errors.WsaiosError) -> list[WrongValue]:

@@ -170,7 +170,7 @@ def test_a_row_with_one_filled_placeholder_or_a_conversation_is_not_blank(provid
 
 def test_the_option_is_refused_where_it_leaves_no_rows_or_there_is_no_prompt(run, provider):
     assert "no row has text for its prompt; to send blank rows, use --include blank" in run("--limit", "1", status=2)
-    assert "blank is also in --skip" in run(*SKIP, "--include", "blank", status=2)
+    assert "--include: contradicts --skip blank" in run(*SKIP, "--include", "blank", status=2)
     assert "must be blank, headers or hidden" in run("--include", "blanks", status=2)
     with pytest.raises(InvalidInput, match="include: blank applies only to a model's prompts"):
         wsaios.map(SURVEY, handler=lambda like: like, include="blank")

@@ -1,6 +1,7 @@
 """Actions and checks on the dashboard's pages in a browser."""
 
 import re
+from contextlib import contextmanager
 
 from wsaios.server.dashboard.files import FOLDER
 
@@ -17,6 +18,24 @@ LOSE_RESPONSE = """(ending) => {
     throw new TypeError("the response is lost");
   };
 }"""
+
+HOLD_READS = """() => {
+  const send = fetch;
+  const { promise, resolve } = Promise.withResolvers();
+  window.releaseReads = resolve;
+  window.fetch = async (url, options) => {
+    if (!options.method) await promise;
+    return send(url, options);
+  };
+}"""
+
+
+@contextmanager
+def held_reads(page):
+    """Keep the page from seeing what changes meanwhile."""
+    page.evaluate(HOLD_READS)
+    yield
+    page.evaluate("releaseReads()")
 
 
 def lose_response(page, ending):

@@ -10,6 +10,7 @@ from tests.acceptance.two_models import answer, asked, number_in
 from tests.integration.server.dashboard.pages import (
     ENGLISH,
     expect,
+    held_reads,
     lose_response,
     open_form,
     open_page,
@@ -143,12 +144,13 @@ def test_a_repeated_replay_says_that_it_did_nothing_and_the_next_one_runs(page, 
 
     assert failures() == 1
     open_page(page, key, f"#/tasks/{task}")
-    lose_response(page, "/replay")
-    press(page, "Replay")
-    expect(page.get_by_role("alert")).to_have_text("The server does not answer.")
-    assert failures() == 2
-    press(page, "Replay")
-    expect(page.get_by_role("alert")).to_contain_text("nothing was repeated")
+    with held_reads(page):
+        lose_response(page, "/replay")
+        press(page, "Replay")
+        expect(page.get_by_role("alert")).to_have_text("The server does not answer.")
+        assert failures() == 2
+        press(page, "Replay")
+        expect(page.get_by_role("alert")).to_contain_text("nothing was repeated")
     assert failures() == 2
     with page.expect_response("**/replay"):
         press(page, "Replay")

@@ -3,12 +3,24 @@
 import pytest
 
 from tests.integration.server.chats.helpers import send
-from tests.integration.server.dashboard.pages import expect, open_page
-from tests.integration.server.service.helpers import ok, unique
+from tests.integration.server.dashboard.pages import (
+    ENGLISH,
+    expect,
+    open_form,
+    open_page,
+    press,
+    shows_state,
+)
+from tests.integration.server.service.helpers import finished, ok, problem, submit, unique
 from tests.polling import until
-from tests.servers.wsaios_serve import Served
+from tests.servers.wsaios_serve import ADMIN_KEY, Served
 
 pytestmark = [pytest.mark.slow, pytest.mark.regression]
+POLL_SOONER = """{
+  const wait = setTimeout;
+  const REMARK_MS = 20_000;
+  window.setTimeout = (work, ms) => wait(work, ms >= 2000 && ms !== REMARK_MS ? 500 : ms);
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -17,6 +29,11 @@ def served(tmp_path_factory):
         tmp_path_factory.mktemp("served"), "--app", "tests.integration.server.dashboard.shop_app:scheduler"
     ) as server:
         yield server
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(page):
+    page.add_init_script(POLL_SOONER)
 
 
 @pytest.fixture
@@ -47,6 +64,11 @@ def waits(http, count):
 def approve(http, wait, **arguments):
     data = {"approved": True, "arguments": arguments} if arguments else {"approved": True}
     return http.post(f"/tasks/{wait['task']}/signal", json={"event": wait["event"], "data": data})
+
+
+def declare(http, name):
+    start = {"start": "task", "handler": "give_credit"}
+    ok(http.put(f"/triggers/{name}", json={"when": {"on": "cron", "expression": "0 2 29 2 *"}, "start": start}))
 
 
 def point_at(page, button):
@@ -95,8 +117,7 @@ def test_a_new_row_does_not_move_another_key_under_the_pointer(page, key, http):
 
 def test_a_row_that_is_gone_stays_disabled_until_the_pointer_leaves(page, key, http):
     for name in ("first", "second"):
-        start = {"start": "task", "handler": "support", "arguments": {"chat": "c"}}
-        ok(http.put(f"/triggers/{name}", json={"when": {"on": "cron", "expression": "0 2 29 2 *"}, "start": start}))
+        declare(http, name)
     open_page(page, key, "#/schedules?state=active")
     button = page.get_by_role("button", name="Run now").first
     pointed_text = point_at(page, button)
@@ -105,3 +126,214 @@ def test_a_row_that_is_gone_stays_disabled_until_the_pointer_leaves(page, key, h
     assert "first" in pointed_text()
     page.mouse.move(0, 0)
     expect(page.locator("tbody tr")).to_have_count(1)
+
+
+def refusal_beside(page, label):
+    control = page.get_by_label(label, exact=True)
+    expect(control).to_have_attribute("aria-invalid", "true")
+    return page.locator(f"#{control.get_attribute('aria-errormessage')}")
+
+
+def result_of(http, task):
+    return finished(http, f"/tasks/{task}")["result"]
+
+
+def test_an_amount_that_does_not_fit_is_refused_and_a_whole_one_is_paid(page, key, http):
+    task = send(http, "c", "A1")
+    refused = problem(approve(http, waits(http, 1)["A1"], amount=40.5), 422)
+    assert refused["field"] == "data.arguments.amount"
+    open_page(page, key, "#/chats/c")
+    for wrong in ("40,50", "forty", "1.000", "1,000"):
+        page.get_by_label("Approve with amount").fill(wrong)
+        press(page, "Approve")
+        expect(refusal_beside(page, "Approve with amount")).to_contain_text("Enter a whole number")
+    page.get_by_label("Approve with amount").fill("40.00")
+    press(page, "Approve")
+    assert result_of(http, task) == "paid 40 for A1"
+
+
+def test_an_amount_takes_a_decimal_comma_and_outlasts_a_pause(page, key, http):
+    task = submit(http, "give_credit")
+    open_page(page, key, f"#/tasks/{task}")
+    amount = page.get_by_label("Approve with amount")
+    amount.fill("4000")
+    press(page, "Approve")
+    expect(refusal_beside(page, "Approve with amount")).to_have_text("Approve with amount: must be at most 1000")
+    amount.fill("40,50")
+    press(page, "Pause")
+    press(page, "Resume")
+    expect(page.get_by_role("button", name="Pause")).to_be_visible()
+    expect(amount).to_have_value("40,50")
+    press(page, "Approve")
+    assert result_of(http, task) == "paid 40.5"
+
+
+def test_other_data_keeps_an_edit_and_cannot_contradict_it(page, key, http):
+    task = send(http, "c", "A1")
+    open_page(page, key, "#/approvals")
+    page.get_by_label("Approve with amount").fill("40")
+    page.get_by_text("Send other data").click()
+    for data, label, words in [
+        ("{", "Event data (JSON)", "Enter JSON, such as"),
+        ('{"approved": true, "arguments": {"amount": 50}}', "Approve with amount", "another value"),
+    ]:
+        page.get_by_label("Event data (JSON)").fill(data)
+        press(page, "Send")
+        expect(refusal_beside(page, label)).to_contain_text(words)
+    page.get_by_label("Event data (JSON)").fill('{"approved": true, "reason": "late"}')
+    press(page, "Send")
+    assert result_of(http, task) == "paid 40 for A1"
+
+
+def test_a_workflows_form_starts_the_version_that_it_shows(page, key, http):
+    def publish(default):
+        steps = [{"id": "a", "wait_for": {"event": "go"}}]
+        inputs = {"count": {"type": "integer", "default": default}}
+        ok(http.post("/workflows", json={"name": "mail", "input": inputs, "steps": steps}), 201)
+        return ok(http.get("/workflows/mail"))["versions"][-1]["version"]
+
+    shown = publish(1)
+    open_page(page, key, "#/workflows/mail")
+    publish(500)
+    press(page, "Start")
+    shows_state(page, "running")
+    (run,) = ok(http.get("/runs"))["items"]
+    assert (run["input"], run["version"]) == ({"count": 1}, shown)
+    assert "no version 3" in problem(http.post("/runs", json={"workflow": "mail", "version": 3}), 404)["detail"]
+    problem(http.post("/runs", json={"definition": {"name": "mail", "steps": []}, "version": 1}), 422)
+
+
+def fill_form(page, key, tmp_path):
+    (tmp_path / "in.csv").write_text("prompt\none\ntwo\n")
+    open_form(page, key)
+    page.get_by_label("Model", exact=True).select_option("model/echo")
+    page.get_by_label("File", exact=True).set_input_files(tmp_path / "in.csv")
+    page.get_by_text("File options").click()
+
+
+def test_file_options_that_contradict_each_other_or_the_trial_are_named(page, key, tmp_path):
+    questions = []
+    page.on("dialog", lambda dialog: questions.append(dialog.message))
+    fill_form(page, key, tmp_path)
+    page.get_by_label("Treat as data").select_option("hidden")
+    press(page, "Try 10 rows")
+    expect(page.get_by_role("button", name="Run on all rows")).to_be_enabled()
+    page.get_by_label("Leave out", exact=True).select_option("hidden")
+    words = "Treat as data: contradicts “File options \u203a Leave out: Hidden rows”; choose only one of the two"
+    expect(page.locator(".field", has=page.get_by_label("Treat as data"))).to_contain_text(words)
+    page.get_by_label("Treat as data").select_option("")
+    expect(page.locator("[aria-invalid]")).to_have_count(0)
+    press(page, "Run on all rows")
+    shows_state(page, "succeeded")
+    assert "Leave out is “Default”, not “Hidden rows”; Treat as data is “Hidden rows”, not “Default”" in questions[0]
+
+
+def test_a_deleted_batch_is_started_again_without_a_remark(page, key, http, tmp_path):
+    fill_form(page, key, tmp_path)
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    page.get_by_label("Format").select_option("parquet")
+    page.get_by_label("With input columns").uncheck()
+    page.get_by_role("link", name="Details").click()
+    expect(page.get_by_role("button", name="Delete")).to_be_visible()
+    expect(page.get_by_label("Format")).to_have_value("parquet")
+    expect(page.get_by_label("With input columns")).not_to_be_checked()
+    press(page, "Delete")
+    expect(page.get_by_text("No batches yet")).to_be_visible()
+    page.goto("#/upload")
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    assert page.get_by_role("alert").count() == 0
+
+
+@pytest.mark.parametrize("kind, search", [("tasks", "argument"), ("runs", "input")])
+def test_the_rows_of_a_search_follow_a_replay(page, key, http, kind, search):
+    name = unique()
+    steps = [{"id": "a", "handler": "check", "args": {"name": "${ input.name }"}}]
+    flow = {"name": "checks", "input": {"name": {"type": "string"}}, "steps": steps}
+    body = {"definition": flow, "input": {"name": name}}
+    if kind == "tasks":
+        body = {"handler": "check", "arguments": {"name": name}}
+    path = f"/{kind}/{ok(http.post(f'/{kind}', json=body), 201)['id']}"
+    finished(http, path)
+    open_page(page, key, f"#/{kind}?{search}=name={name}")
+    expect(page.locator("tbody .badge")).to_have_text("failed")
+    ok(http.post(f"{path}/{'replay' if kind == 'tasks' else 'retry'}", json={}))
+    expect(page.locator("tbody .badge")).to_have_text("succeeded")
+
+
+def test_a_budget_keeps_the_limit_that_exists_and_says_that_a_tenant_is_new(served, page, tenant, key):
+    ok(served.http.put(f"/quotas/{tenant}", json={"tokens": 5000}))
+    open_page(page, ADMIN_KEY, "#/administration")
+    press(page, "Set a budget")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Tenant").fill(tenant.upper())
+    expect(dialog).to_contain_text(f"is a new tenant, without keys or usage. Did you mean “{tenant}”?")
+    dialog.get_by_label("Tenant").fill(tenant)
+    expect(dialog.get_by_label("Token budget")).to_have_value("5000")
+    dialog.get_by_label("Maximum cost").fill("9")
+    press(page, "Save")
+    expect(dialog).to_have_count(0)
+    budget = ok(served.http.get(f"/quotas/{tenant}"))
+    assert (budget["cost"], budget["tokens"]) == (9, 5000)
+
+
+def test_revoking_a_tenants_only_key_offers_to_pause_its_schedules(served, page, tenant, http):
+    declare(http, "nightly")
+    open_page(page, ADMIN_KEY, "#/administration")
+    row = page.locator("tr", has_text=tenant).filter(has_text="key_")
+    row.get_by_role("button", name="Revoke").click()
+    expect(page.get_by_role("dialog").get_by_role("listitem")).to_have_text([f"{tenant}:nightly"])
+    for pressed in ("Tab", "Enter"):
+        page.keyboard.press(pressed)
+    expect(row).to_contain_text("revoked")
+    assert ok(served.http.get(f"/triggers/{tenant}:nightly"))["state"] == "paused"
+
+
+def test_a_new_key_stays_in_view_when_the_page_changes(page, key):
+    open_page(page, key, "#/administration")
+    press(page, "Create key")
+    secret = page.get_by_role("dialog").get_by_label("New key")
+    expect(secret).to_be_focused()
+    page.goto("#/tasks")
+    expect(page.locator("h1")).to_have_text("Tasks")
+    expect(secret).to_be_in_viewport()
+
+
+def test_the_list_of_batches_fits_1280_pixels(page, key, http):
+    batch = {"handler": "model/echo", "name": "W" * 60, "prompt": "问" * 60 + "{a}", "rows": [{"a": "b"}]}
+    ok(http.post("/batches", json=batch), 201)
+    open_page(page, key, "#/batches", shows="tbody")
+    assert page.viewport_size["width"] == 1280
+    assert not page.locator(".scroll").evaluate("table => table.scrollWidth > table.clientWidth")
+
+
+def test_a_saved_cap_is_too_low_only_if_the_batch_did_not_go_on(page, key, http):
+    batch = {"handler": "model/echo", "rows": [{"prompt": "Hi"}] * 200, "params": {"max_tokens": 4}, "max_cost": 0.01}
+    path = f"/batches/{ok(http.post('/batches', json=batch), 201)['id']}"
+    open_page(page, key, f"#{path}")
+    for amount, warnings in (("0.02", 1), ("20", 0)):
+        page.get_by_label("Maximum cost").fill(amount)
+        press(page, "Save and resume")
+        expect(page.locator(f"input[value='{amount}']")).to_be_visible()
+        expect(page.get_by_text("still too low")).to_have_count(warnings)
+
+
+@pytest.mark.parametrize("chinese", [False, True])
+def test_a_limit_is_refused_beside_its_field(page, chinese):
+    t = open_page(page, ADMIN_KEY, "#/limits", chinese=chinese)
+    press(page, t("Set a limit"))
+    page.get_by_label(t("Model or handler")).select_option("check")
+    page.get_by_label(t("Calls per period")).fill("0.5")
+    press(page, t("Save"))
+    expect(refusal_beside(page, t("Calls per period"))).to_contain_text(f"{t('Calls per period')}: ")
+    expect(page.get_by_label(t("Calls per period"))).to_be_focused()
+    shown = page.get_by_role("dialog").inner_text()
+    assert "limits[0]" not in shown
+    assert not chinese or ENGLISH.findall(shown) == []
+
+
+def test_the_approvals_of_another_tenant_show_only_the_refusal(page, key):
+    open_page(page, key, "#/approvals?tenant=another")
+    expect(page.locator("main .empty")).to_contain_text("This page cannot be shown.")
+    assert page.get_by_role("alert").count() == 0

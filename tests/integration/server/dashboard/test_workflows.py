@@ -53,9 +53,9 @@ def test_an_operator_corrects_wrong_inputs_and_a_double_click_starts_one_run(ser
     field(page, "count").fill("three")
     field(page, "tags").fill("[a")
     press(page, t("Start"))
-    expect(problem_beside(page, "order")).to_have_text(t("Enter a value."))
-    expect(problem_beside(page, "count")).to_have_text(t("Enter a number, such as 12 or 0.5."))
-    expect(problem_beside(page, "tags")).to_have_text(t("This is not JSON."))
+    expect(problem_beside(page, "order")).to_have_text("order: " + t("Enter a value."))
+    expect(problem_beside(page, "count")).to_have_text("count: " + t("Enter a whole number, such as 1250."))
+    expect(problem_beside(page, "tags")).to_have_text("tags: " + t("Enter JSON, such as {0}.", "[1, 2]"))
 
     field(page, "order").fill('007 "a"\nb')
     field(page, "count").fill("0")

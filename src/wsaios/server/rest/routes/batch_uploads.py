@@ -38,6 +38,7 @@ from wsaios.server.rest.models import Accepted, Count, TaskOptions, with_batch_o
 from wsaios.server.rest.parameters import Name, token_of
 from wsaios.server.rest.routing import Call, Routes
 from wsaios.server.rest.row_work import bounded_calls, paced
+from wsaios.server.rest.stored_responses import REPLAYED
 from wsaios.tables.formats.mapping import ColumnMapping
 from wsaios.tables.options import TableOptions
 
@@ -374,7 +375,10 @@ async def upload_once(call: Call, opening: requests.BatchOpen, chunks: Iterator[
     if not opening.key:
         return await _upload(call, opening, chunks)
     async with turn("batch key", call.guard.token(opening.key)):
-        return await call.guard.ask(requests.BatchFind(opening.key)) or await _upload(call, opening, chunks)
+        if earlier := await call.guard.ask(requests.BatchFind(opening.key)):
+            call.headers.update(REPLAYED)
+            return earlier
+        return await _upload(call, opening, chunks)
 
 
 async def _upload(call: Call, opening: requests.BatchOpen, chunks: Iterator[list[bytes]]) -> Batch:

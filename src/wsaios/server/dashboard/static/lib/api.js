@@ -20,15 +20,18 @@ export const credential = {
 
 /**
  * A failed request. `status` is 0 if the server did not answer. `code` is the cause that it names,
- * `options` are the options that it mentions, and `wrongValues` have a `pointer` into the request and a `detail`.
+ * `field` is the invalid field, `options` are the options that it mentions, and `wrongValues` have a `pointer` into the
+ * request and a `detail`.
  * `readings` has a sample of a file's text for each encoding that it may have.
  * `errorText` shows it in the page's language.
  */
 export class ApiError extends Error {
-  constructor(status, message, retryAfterS = 0, { code = "", options = [], errors = [], readings = {} } = {}) {
+  constructor(status, message, retryAfterS = 0, problem = {}) {
     super(message);
+    const { code = "", field = "", options = [], errors = [], readings = {} } = problem;
     this.status = status;
     this.code = code;
+    this.field = field;
     this.options = options;
     this.wrongValues = errors;
     this.readings = readings;
@@ -45,8 +48,8 @@ const noAnswer = () => Promise.reject(new ApiError(0, t("The server does not ans
 const fetchOrFail = (url, options) => fetch(url, options).catch(noAnswer);
 
 /** Send a change with an Idempotency-Key, so that sending it again after a lost response has no second effect. */
-async function fetchOnce(url, { keepsKey, ...options }) {
-  const attempt = beginAttempt(options.method, url, options.body);
+async function fetchOnce(url, { keepsKey, seen, ...options }) {
+  const attempt = beginAttempt([options.method, url, seen], options.body);
   const response = await fetchOrFail(url, {
     ...options,
     headers: { "Idempotency-Key": attempt.key, ...options.headers },
@@ -56,18 +59,21 @@ async function fetchOnce(url, { keepsKey, ...options }) {
   const text = await response.clone().text().catch(noAnswer);
   if (response.ok) {
     attempt.succeeded({ keepsKey });
-    if (attempt.hasSucceeded)
+    if (isReplayed && attempt.hasSucceeded)
       showRemark(t("You had already started this. To start it a second time, reload the page."));
     else if (isReplayed) showRemark(t("Your earlier attempt had worked, so nothing was repeated."));
   } else if (attempt.isRepeated && response.status === 409 && text.includes('"idempotency_conflict"')) {
     // The file has the same name and size as before, but other content.
     attempt.forget();
-    return fetchOnce(url, { keepsKey, ...options });
+    return fetchOnce(url, { keepsKey, seen, ...options });
   } else if (isReplayed || (!attempt.isRepeated && response.status < 500)) attempt.forget();
   return response;
 }
 
-/** Send a request, and throw an `ApiError` if it fails. With `keepsKey`, a change is not repeated even after success. */
+/**
+ * Send a request, and throw an `ApiError` if it fails. With `keepsKey`, a change is not repeated even after success.
+ * `seen` is the state that the change acts on, such as the end of a failed run. Once it differs, the change is a new one.
+ */
 export async function request(path, { query = {}, key = credential.get(), headers, ...options } = {}) {
   const url = new URL(BASE + path);
   for (const [name, values] of Object.entries(query)) {
@@ -88,7 +94,9 @@ function exact(_name, value, context) {
   return rounded ? JSON.rawJSON(context.source) : value;
 }
 
-export const get = async (path, query) => JSON.parse(await (await request(path, { query })).text(), exact);
+export const parseExactly = (json) => JSON.parse(json, exact);
+
+export const get = async (path, query) => parseExactly(await (await request(path, { query })).text());
 
 export const items = async (path, query) => (await get(path, query)).items;
 

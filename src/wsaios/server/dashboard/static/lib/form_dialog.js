@@ -20,10 +20,20 @@ export function dialogButton(label, open, attributes) {
  * Open the dialog, and return a promise of its closing. `save` gets the form's data. With `remove`, which is a label and
  * a function, there is a second button. An error is shown inside the dialog, since that covers the page's notice.
  */
-export function formDialog({ title, content, save, remove, signal }) {
-  const problem = h("div", { class: "error", role: "alert" });
+export function formDialog({ title, content, save, saveLabel = t("Save"), remove, signal }) {
+  const problem = h("div", { class: "error", role: "alert", hidden: "" });
   const close = () => dialog.close();
-  const attempt = (work) => busy(() => work().then(close, (error) => problem.replaceChildren(errorText(error))));
+  const attempt = (work) =>
+    busy(
+      () => {
+        problem.hidden = true;
+        return work().then(close);
+      },
+      (error) => {
+        problem.replaceChildren(errorText(error));
+        problem.hidden = false;
+      },
+    );
   const form = h(
     "form",
     { onsubmit: attempt(async () => save(new FormData(form))) },
@@ -32,7 +42,7 @@ export function formDialog({ title, content, save, remove, signal }) {
     h(
       "div",
       { class: "actions" },
-      h("button", { class: "primary" }, t("Save")),
+      h("button", { class: "primary" }, saveLabel),
       remove && h("button", { type: "button", class: "danger", onclick: attempt(remove.work) }, remove.label),
       h("button", { type: "button", onclick: close }, t("Cancel")),
     ),

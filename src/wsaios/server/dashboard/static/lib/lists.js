@@ -8,6 +8,7 @@ import { errorText } from "./messages.js";
 import { card, empty, table } from "./widgets.js";
 
 export const PAGE_SIZE = 50;
+const REREAD_ROWS = 10;
 
 // Changing a filter draws the page anew. This is the name of the filter that gets the focus then.
 let focusedFilter = null;
@@ -40,6 +41,8 @@ export const pager = (query, next) =>
     query.get("cursor") && h("a", { class: "button", href: address(query, { cursor: "" }) }, t("First page")),
     next && h("a", { class: "button", href: address(query, { cursor: next }) }, t("Next page")),
   );
+
+export const refusedPage = (error) => empty(t("This page cannot be shown."), errorText(error));
 
 /** In place of a filter's choices, this makes it a checkbox. */
 export const CHECKBOX = ["true"];
@@ -108,37 +111,53 @@ export function listView({ root, query }, { head, path, read, filters, columns, 
       update(list, table(page.items, columns, nothing()), pager(query, page.next));
     } catch (error) {
       if (error.temporary) throw error;
-      update(list, empty(t("This page cannot be shown."), errorText(error)));
+      update(list, refusedPage(error));
     }
   };
 }
 
-/** Show the matches of a search as they are found. The server scans for a limited time in each request. */
-function searchList({ root, query, signal }, { head, path, read, filters, columns }) {
+/**
+ * Show the matches of a search as they are found. The server scans for a limited time in each request. Afterwards a few
+ * matches at a time are read again, with `reread`, unless they have succeeded and so cannot change.
+ */
+async function searchList({ root, query, signal }, { head, path, read, reread, filters, columns }) {
   const list = card(null, empty(t("Loading…")));
-  const matches = [];
+  const nothing = () => empty(t("Nothing matches these filters."), t("Only a whole value matches, in the same case."));
+  const matches = new Map();
   let cursor = query.get("cursor");
-  root.append(head, filterFields(query, filters), list);
-  return repeat(signal, async (recovered) => {
-    try {
-      const parameters = { ...filterValues(query, filters), cursor, limit: PAGE_SIZE - matches.length };
-      const page = await (read ? read(parameters) : get(path, parameters));
-      recovered();
-      matches.push(...page.items);
-      cursor = page.next;
-      if (page.searched_to) {
-        const progress = h("p", { role: "status" }, t("Still searching. Reached:"), " ", moment(page.searched_to));
-        update(list, table(matches, columns), progress);
-        return false;
-      }
-      const nothing = empty(t("Nothing matches these filters."), t("Only a whole value matches, in the same case."));
-      update(list, table(matches, columns, nothing), pager(query, cursor));
-    } catch (error) {
-      if (error.temporary) throw error;
-      update(list, empty(t("This page cannot be shown."), errorText(error)));
+  const draw = () => update(list, table([...matches.values()], columns, nothing()), pager(query, cursor));
+
+  async function search(recovered) {
+    const parameters = { ...filterValues(query, filters), cursor, limit: PAGE_SIZE - matches.size };
+    const page = await (read ? read(parameters) : get(path, parameters));
+    recovered();
+    for (const match of page.items) matches.set(match.id, match);
+    cursor = page.next;
+    if (!page.searched_to) return true;
+    const progress = h("p", { role: "status" }, t("Still searching. Reached:"), " ", moment(page.searched_to));
+    update(list, table([...matches.values()], columns), progress);
+    return false;
+  }
+
+  const due = [];
+  async function follow() {
+    if (!due.length) due.push(...[...matches.values()].filter(({ state }) => state !== "succeeded"));
+    for (const { id } of due.splice(0, REREAD_ROWS)) {
+      const current = await reread(id).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
+      if (current) matches.set(id, current);
+      else matches.delete(id);
     }
-    return true;
-  });
+    draw();
+  }
+
+  root.append(head, filterFields(query, filters), list);
+  try {
+    await repeat(signal, search);
+  } catch (error) {
+    return update(list, refusedPage(error));
+  }
+  draw();
+  await poll(signal, follow);
 }
 
 /** Show a `listView`, and keep it current. The filter named by `search` scans the ledger, so it runs only once. */

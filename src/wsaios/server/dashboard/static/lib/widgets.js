@@ -4,6 +4,7 @@ import { h, refresh } from "./dom.js";
 import { t } from "./language.js";
 import { failureText, tracebackText } from "./messages.js";
 import { hideNotice, showError } from "./notice.js";
+import { clearRefusals, showRefusal } from "./refusals.js";
 import { hasRole } from "./roles.js";
 
 export const heading = (title, state, ...actions) =>
@@ -96,22 +97,29 @@ export const bar = (counts, total, { titled = true } = {}) =>
     ),
   );
 
-/** Return a listener that disables the button while `work` runs, and shows its error. */
-export const busy = (work) => async (event) => {
-  event.preventDefault();
-  // The second click of a double click could hit a button that has just taken the place of the first.
-  if (event.detail > 1) return;
-  const control = event.submitter ?? event.currentTarget;
-  control.disabled = true;
-  hideNotice();
-  await work().catch(showError);
-  control.disabled = false;
-};
+/**
+ * Return a listener that disables the button while `work` runs. It shows an error beside the field that the error
+ * concerns, or else passes it to `onError`.
+ */
+export const busy =
+  (work, onError = showError) =>
+  async (event) => {
+    event.preventDefault();
+    // The second click of a double click could hit a button that has just taken the place of the first.
+    if (event.detail > 1) return;
+    const control = event.submitter ?? event.currentTarget;
+    control.disabled = true;
+    hideNotice();
+    const form = control.closest("form, .answers");
+    if (form) clearRefusals(form);
+    await work().catch((error) => (form && showRefusal(form, error)) || onError(error));
+    control.disabled = false;
+  };
 
 /** Add to a question whose work it concerns. */
 export const withTenant = (question, tenant) => `${question}\n${t("Tenant: {0}", tenant)}`;
 
-/** Show a modal dialog, which closes with its page. Its header has the title and a button that closes it. */
+/** Show a modal dialog with a title and a button that closes it. With its page's `signal`, it closes with that page. */
 export function openDialog(title, kind, signal, ...content) {
   const close = h("button", { onclick: () => dialog.close() }, t("Close"));
   const header = h("header", {}, h("h2", {}, title), h("div", { class: "actions" }, close));
@@ -119,24 +127,24 @@ export function openDialog(title, kind, signal, ...content) {
   const dialog = h("dialog", attributes, header, content);
   document.body.append(dialog);
   dialog.showModal();
-  signal.addEventListener("abort", () => dialog.close());
+  signal?.addEventListener("abort", () => dialog.close());
   return dialog;
 }
 
 /**
  * Return a button that posts to `path`, after `question` if there is one, and then draws the page again. A key without
- * `role` gets none. `onAnswer` is then called with the response's body.
+ * `role` gets none. `onAnswer` is then called with the response's body. For `seen`, see `request`.
  */
-export function action(label, path, { body, question, kind, role = "operator", onAnswer } = {}) {
+export function action(label, path, { body, question, kind, seen, role = "operator", onAnswer } = {}) {
   if (!hasRole(role)) return null;
   const onclick = busy(async () => {
     if (question && !confirm(question)) return;
-    const answer = await post(path, body);
+    const answer = await post(path, body, { seen });
     refresh();
     onAnswer?.(answer);
   });
-  // `update` keeps a button that looks the same, so the attributes tell it when the question has changed.
-  return h("button", { onclick, class: kind, "data-path": path, "data-question": question }, label);
+  // `update` keeps a button that looks the same, so the attributes tell it when the question or the state has changed.
+  return h("button", { onclick, class: kind, "data-path": path, "data-question": question, "data-seen": seen }, label);
 }
 
 export const cancelButton = (path) =>

@@ -1,14 +1,14 @@
 // API keys, and what each tenant uses of its quotas.
 import { get, items, post, request } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { dialogButton } from "../lib/form_dialog.js";
+import { dialogButton, formDialog } from "../lib/form_dialog.js";
 import { moment, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { pager } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { showError } from "../lib/notice.js";
 import { hasRole } from "../lib/roles.js";
-import { badge, busy, card, empty, heading, note, table } from "../lib/widgets.js";
+import { badge, busy, card, empty, heading, note, openDialog, table } from "../lib/widgets.js";
 import { budgetDialog, costMeter, periodText, quotaMeter } from "./budgets.js";
 
 const DAY_S = 86_400;
@@ -26,8 +26,15 @@ function size(bytes) {
   return `${number(bytes / 1000 ** power, 1)} ${BYTE_UNITS[power]}`;
 }
 
-function secretBox(key) {
-  const field = h("input", { readonly: "", value: key, "aria-label": t("New key"), onfocus: () => field.select() });
+/** Show a new key until the dialog is closed, even if the page changes behind it. */
+function showSecret(key) {
+  const field = h("input", {
+    readonly: "",
+    value: key,
+    "aria-label": t("New key"),
+    autofocus: "",
+    onfocus: () => field.select(),
+  });
   // Browsers offer the clipboard only over TLS and on loopback.
   const copy =
     navigator.clipboard &&
@@ -41,18 +48,13 @@ function secretBox(key) {
       },
       t("Copy"),
     );
-  return h(
-    "div",
-    { class: "secret", role: "status" },
-    h("strong", {}, t("Copy this key now. It cannot be shown again.")),
-    field,
-    copy,
-  );
+  const warning = h("strong", {}, t("Copy this key now. It cannot be shown again."));
+  openDialog(t("Key created"), "setting", null, h("div", { class: "secret" }, warning, field, copy));
 }
 
 function newKeyForm(onCreated) {
-  const name = h("input", { maxlength: 200, placeholder: t("What it is for") });
-  const tenant = h("input", { maxlength: 64, placeholder: t("Your own") });
+  const name = h("input", { name: "name", maxlength: 200, placeholder: t("What it is for") });
+  const tenant = h("input", { name: "tenant", maxlength: 64, placeholder: t("Your own") });
   const hint = note("");
   const describe = () =>
     (hint.textContent = roles()
@@ -70,7 +72,6 @@ function newKeyForm(onCreated) {
     h("option", { value: "" }, t("Never")),
     [7, 30, 90, 365].map((value) => h("option", { value }, t("In {0} days", value))),
   );
-  const secret = h("div");
   const onsubmit = busy(async () => {
     const { key } = await post("/keys", {
       role: role.value,
@@ -78,7 +79,7 @@ function newKeyForm(onCreated) {
       tenant: tenant.value.trim() || null,
       expires_in_s: days.value * DAY_S || null,
     });
-    secret.replaceChildren(secretBox(key));
+    showSecret(key);
     name.value = "";
     await onCreated();
   });
@@ -97,7 +98,6 @@ function newKeyForm(onCreated) {
       h("button", { class: "primary" }, t("Create key")),
     ),
     hint,
-    secret,
   );
 }
 
@@ -114,13 +114,38 @@ function revokeQuestion(key, keys, caller) {
     .join("\n");
 }
 
-function keyTable(keys, caller, onRevoked) {
-  const revoke = (key) =>
-    busy(async () => {
-      if (!confirm(revokeQuestion(key, await items("/keys"), caller))) return;
-      await request(`/keys/${key.id}`, { method: "DELETE" });
-      await onRevoked();
-    });
+/** Return the schedules that would go on spending for a tenant that this key leaves without any. */
+async function orphanedSchedules(key, keys) {
+  if (keys.some((other) => other.id !== key.id && other.state === "active" && other.tenant === key.tenant)) return [];
+  const triggers = await items("/triggers", { state: ["active", "broken"] });
+  return triggers.filter(({ spec }) => (spec.start.options.tenant || spec.owner) === key.tenant);
+}
+
+async function revokeKey(key, caller, signal) {
+  const keys = await items("/keys");
+  const question = revokeQuestion(key, keys, caller);
+  const schedules = await orphanedSchedules(key, keys);
+  const revoke = () => request(`/keys/${key.id}`, { method: "DELETE" });
+  if (!schedules.length) return confirm(question) && revoke();
+  async function save(data) {
+    // These come first, because the key may be the caller's own.
+    if (data.has("pause")) for (const { name } of schedules) await post(`/triggers/${encodeURIComponent(name)}/pause`);
+    await revoke();
+  }
+  const content = [
+    question.split("\n").map((words) => h("p", {}, words)),
+    h("p", {}, t("{0} has no other key, but these schedules would go on running and spending:", key.tenant)),
+    h(
+      "ul",
+      {},
+      schedules.map(({ name }) => h("li", {}, name)),
+    ),
+    h("label", { class: "check" }, h("input", { type: "checkbox", name: "pause", checked: true }), t("Pause them")),
+  ];
+  return formDialog({ signal, title: t("Revoke the last key"), content, save, saveLabel: t("Revoke") });
+}
+
+function keyTable(keys, revoke) {
   return table(
     keys.toReversed(),
     [
@@ -141,7 +166,7 @@ function keyTable(keys, caller, onRevoked) {
         "",
         (key) =>
           key.state === "active" &&
-          h("button", { class: "danger", "data-key": key.id, onclick: revoke(key) }, t("Revoke")),
+          h("button", { class: "danger", "data-key": key.id, onclick: busy(() => revoke(key)) }, t("Revoke")),
       ],
     ],
     empty(t("No keys yet"), t("A key from the server's environment is not listed.")),
@@ -167,7 +192,8 @@ export async function administrationPage({ root, query, signal }) {
   const caller = await get("/me");
   const keys = h("div");
   const tenants = h("div", {}, empty(t("Loading…")));
-  const drawKeys = async () => update(keys, keyTable(await items("/keys"), caller, drawKeys));
+  const revoke = (key) => revokeKey(key, caller, signal).then(drawKeys);
+  const drawKeys = async () => update(keys, keyTable(await items("/keys"), revoke));
   const editBudget = (tenant) => () => budgetDialog(signal, tenant).then(drawTenants);
   const budgetButton = ({ name }) =>
     dialogButton(t("Budget"), editBudget(name), { "aria-label": t("Budget of {0}", name) });

@@ -3,7 +3,7 @@ import { get } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { inbox, stepWait, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
-import { filterFields, filterValues, PAGE_SIZE, pager } from "../lib/lists.js";
+import { filterFields, filterValues, PAGE_SIZE, pager, refusedPage } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
 import { card, empty, heading } from "../lib/widgets.js";
 
@@ -51,5 +51,8 @@ export function approvalsPage({ root, query, signal }) {
     const { waits, next } = await readWaits(wanted, query.get("cursor"));
     list.show(waits);
     update(rest, !list.element.childElementCount && card(null, nothingWaits(isFiltered, next)), pager(query, next));
+  }).catch((error) => {
+    list.show([]);
+    update(rest, card(null, refusedPage(error)));
   });
 }

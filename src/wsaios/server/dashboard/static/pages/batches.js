@@ -26,11 +26,11 @@ export const noBatches = () =>
   empty(t("No batches yet"), hasRole("submitter") && t("Choose “New batch” to run a file of prompts through a model."));
 
 export const batchColumns = () => [
-  [t("Batch"), (batch) => link("batches", batch.id, shortened(nameOf(batch), 48))],
+  [t("Batch"), (batch) => link("batches", batch.id, shortened(nameOf(batch), 48)), "wrap long"],
   [t("State"), (batch) => badge(stateOf(batch))],
-  [t("Handler"), (batch) => batch.handler],
-  [t("Prompt"), (batch) => shortened(batch.prompt_start ?? "", 48)],
-  [t("Progress"), (batch) => bar(batch.ended, batch.rows), "wide"],
+  [t("Handler"), (batch) => batch.handler, "wrap"],
+  [t("Prompt"), (batch) => shortened(batch.prompt_start ?? "", 48), "wrap long"],
+  [t("Progress"), (batch) => bar(batch.ended, batch.rows)],
   [t("Rows"), (batch) => (hasParts(batch) ? t("{0} parts", doneText(batch)) : doneText(batch)), "number"],
   [t("Submitted"), (batch) => moment(batch.created_at)],
 ];

@@ -1,10 +1,11 @@
 // A tenant's budget: its quota on cost and tokens, beside what it has spent.
-import { get, put, remove } from "../lib/api.js";
-import { h } from "../lib/dom.js";
+import { get, items, put, remove } from "../lib/api.js";
+import { h, update } from "../lib/dom.js";
 import { field, fieldRow, numbersIn } from "../lib/fields.js";
 import { formDialog } from "../lib/form_dialog.js";
 import { moment, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
+import { ownTenant } from "../lib/roles.js";
 import { cost, currencyOf, money } from "../lib/usage.js";
 import { facts, note } from "../lib/widgets.js";
 import { costLabel } from "./batch/caps.js";
@@ -35,31 +36,85 @@ export const budgetFacts = (budget) =>
     [t("Resets"), budget.resets_at && moment(budget.resets_at)],
   );
 
-/** Return the field for one unit. It holds only a stored amount, so that saving does not copy the configuration's. */
-function amountField(budget, name, label, step) {
-  const isStored = budget?.stored.includes(name);
-  const configured = isStored ? null : budget?.[name];
-  const placeholder = configured == null ? t("No limit") : t("{0}, from wsaios.toml", configured);
-  return field(label, "input", { type: "number", name, min: 0, step, value: isStored && budget[name], placeholder });
+const amountField = (name, label, step) =>
+  field(label, "input", { type: "number", name, min: 0, step, placeholder: t("No limit") });
+
+/** Put a budget into the fields. They hold only stored amounts, so that saving does not copy the configuration's. */
+function fillAmounts(inputs, budget) {
+  for (const input of inputs) {
+    const isStored = budget.stored.includes(input.name);
+    const configured = isStored ? null : budget[input.name];
+    input.placeholder = configured === null ? t("No limit") : t("{0}, from wsaios.toml", configured);
+    // The default value gives way to whatever has been typed meanwhile.
+    input.defaultValue = isStored ? budget[input.name] : "";
+  }
+}
+
+/** Return the tenants that have a key or have used a model. */
+async function knownTenants() {
+  const lists = await Promise.all([items("/keys"), items("/usage", { by: "tenant" })]);
+  return [...new Set([ownTenant(), ...lists.flat().map(({ tenant }) => tenant)])].filter(Boolean).sort();
+}
+
+function newTenantWarning(name, known) {
+  const alike = known.find((other) => other.toLowerCase() === name.toLowerCase());
+  const words = [t("“{0}” is a new tenant, without keys or usage.", name), alike && t("Did you mean “{0}”?", alike)];
+  return h("p", { class: "warning" }, words.filter(Boolean).join(" "));
 }
 
 /** Let a global admin set or remove the budget of a tenant. Without `tenant`, the dialog asks for its name. */
 export async function budgetDialog(signal, tenant) {
-  const budget = tenant && (await readBudget(tenant));
-  async function save(data) {
-    const amounts = numbersIn(data, "cost", "tokens");
-    if (!Object.keys(amounts).length) throw new Error(t("Fill in at least one amount."));
-    await put(quotaPath(tenant ?? data.get("tenant").trim()), amounts);
+  const known = tenant ? [tenant] : await knownTenants();
+  const current = h("div", { role: "status" });
+  const amounts = fieldRow(
+    amountField("cost", costLabel(currencyOf()), "any"),
+    amountField("tokens", t("Token budget"), 1),
+  );
+  const inputs = [...amounts.querySelectorAll("input")];
+  let chosen = tenant;
+  let loading = null;
+
+  async function load(name) {
+    const budget = await readBudget(name);
+    if (name !== chosen) return null;
+    const isNew = !known.includes(name) && budget.cost === null && budget.tokens === null;
+    update(current, isNew ? newTenantWarning(name, known) : budgetFacts(budget));
+    fillAmounts(inputs, budget);
+    return budget;
   }
+
+  function choose({ target }) {
+    chosen = target.value.trim();
+    update(current);
+    loading = chosen ? load(chosen) : null;
+    // Saving reports it.
+    loading?.catch(() => {});
+  }
+
+  async function save() {
+    // An amount that is not in its field yet would be removed.
+    await loading?.catch(() => load(chosen));
+    const filled = numbersIn(new FormData(inputs[0].form), "cost", "tokens");
+    if (!Object.keys(filled).length) throw new Error(t("Fill in at least one amount."));
+    await put(quotaPath(chosen), filled);
+  }
+
+  const budget = tenant && (await load(tenant));
+  const nameField = () => [
+    field(t("Tenant"), "input", { name: "tenant", required: true, list: "tenants", oninput: choose }),
+    h(
+      "datalist",
+      { id: "tenants" },
+      known.map((value) => h("option", { value })),
+    ),
+  ];
   return formDialog({
     signal,
     title: tenant ? t("Budget of {0}", tenant) : t("Set a budget"),
     content: [
-      budget ? budgetFacts(budget) : field(t("Tenant"), "input", { name: "tenant", required: true }),
-      fieldRow(
-        amountField(budget, "cost", costLabel(currencyOf()), "any"),
-        amountField(budget, "tokens", t("Token budget"), 1),
-      ),
+      !tenant && nameField(),
+      current,
+      amounts,
       note(t("It applies at once, replaces the tenant's earlier budget, and counts what was spent in this period.")),
     ],
     save,

@@ -45,12 +45,22 @@ function limitFields(view) {
   const max = learn?.most;
   const maxHint = max && t("At most {0}. To allow more, change its declaration.", number(max));
   return [
-    amountField(t("Calls at once"), "tasks", stored.running.tasks, running.tasks, { step: 1, max }, maxHint),
+    amountField(
+      t("Calls at once"),
+      "tasks",
+      stored.running.tasks,
+      running.tasks,
+      { step: 1, max, "data-field": "limits.0.running.tasks" },
+      maxHint,
+    ),
     Object.entries(rateLabels()).map(([unit, label]) =>
       fieldRow(
-        amountField(label, unit, stored.rates[unit]?.amount, rates[unit]?.amount),
+        amountField(label, unit, stored.rates[unit]?.amount, rates[unit]?.amount, {
+          "data-field": `limits.0.rates.${unit}.amount`,
+        }),
         numberField(t("Period in seconds"), `${unit}_per_s`, rates[unit]?.per_s ?? DEFAULT_PERIOD_S, {
           required: true,
+          "data-field": `limits.0.rates.${unit}.per_s`,
         }),
       ),
     ),

@@ -11,10 +11,10 @@ import { busy, note, openDialog } from "../lib/widgets.js";
  * `carryOn` and `startOver` each have the `effect` in words, and are left out if that answer isn't possible.
  * `startOver` also has either the `steps` that start over, or the `options` from which to choose one.
  */
-export function askToChoose({ path, body, cause, tenant, carryOn, startOver }, signal) {
+export function askToChoose({ path, body, seen, cause, tenant, carryOn, startOver }, signal) {
   const answerButton = (label, answer) => {
     const onclick = busy(async () => {
-      await post(path, { ...body, ...answer() });
+      await post(path, { ...body, ...answer() }, { seen });
       dialog.close();
       refresh();
     });
@@ -41,12 +41,12 @@ export function askToChoose({ path, body, cause, tenant, carryOn, startOver }, s
   );
 }
 
-/** Return a button that opens the dialog. `loadChoice` returns its current content, as for `askToChoose`. */
-export function choiceButton(label, loadChoice, signal) {
+/** Return a button that opens the dialog. `loadChoice` returns its current content. `seen` is as for `request`. */
+export function choiceButton(label, loadChoice, seen, signal) {
   if (!hasRole("operator")) return null;
-  const onclick = busy(async () => askToChoose(await loadChoice(), signal));
+  const onclick = busy(async () => askToChoose({ ...(await loadChoice()), seen }, signal));
   // `update` keeps a button that looks the same, so the attribute tells this one from a plain action.
-  return h("button", { onclick, "aria-haspopup": "dialog" }, label);
+  return h("button", { onclick, "aria-haspopup": "dialog", "data-seen": seen }, label);
 }
 
 export const carryOnEffect = () => t("Carrying on keeps the stored steps, and runs only what is left.");

@@ -59,11 +59,20 @@ async function retryButton(label, run, steps, latest, signal) {
   const { plain, keep_steps } = await get(path, { latest });
   if (!plain) return null;
   if (plain.needs_from.length > 0)
-    return choiceButton(label, async () => retryChoice(run, steps, latest, await get(path, { latest })), signal);
+    return choiceButton(
+      label,
+      async () => retryChoice(run, steps, latest, await get(path, { latest })),
+      run.ended_at,
+      signal,
+    );
   // No work is repeated either way. Keeping the steps also keeps the idempotency keys, and a model's answers.
   const keeps = keepsWork(keep_steps);
   const question = sentences(stepsLeftText(steps), repetitionsText(keeps ? keep_steps : plain), t("Retry this run?"));
-  return action(label, path, { body: { latest, keep_steps: keeps }, question: withTenant(question, run.tenant) });
+  return action(label, path, {
+    body: { latest, keep_steps: keeps },
+    question: withTenant(question, run.tenant),
+    seen: run.ended_at,
+  });
 }
 
 export async function runActions(run, steps, workflow, signal) {

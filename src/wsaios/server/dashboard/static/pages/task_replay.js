@@ -51,14 +51,15 @@ async function replayChoice(task, lostWarning) {
 export function replayTaskButton(task, signal) {
   const mayHaveRun = task.state === "lost" || task.has_lost_child;
   const warning = mayHaveRun ? `${t("Its lost work may have run already, and would then run twice.")} ` : "";
-  if (task.went_on_after_failure) return choiceButton(t("Replay"), () => replayChoice(task, warning), signal);
+  if (task.went_on_after_failure)
+    return choiceButton(t("Replay"), () => replayChoice(task, warning), task.ended_at, signal);
   const question = withTenant(warning + t("Replay this task?"), task.tenant);
-  return action(t("Replay"), `/tasks/${task.id}/replay`, { question });
+  return action(t("Replay"), `/tasks/${task.id}/replay`, { question, seen: task.ended_at });
 }
 
 /** Return the matching failed tasks but steps, oldest first, their tenants, whether more may match, and those skipped. */
 async function matchingTasks(filters) {
-  const ids = [];
+  const tasks = [];
   const lost = [];
   const wentOn = [];
   const tenants = new Map();
@@ -68,19 +69,19 @@ async function matchingTasks(filters) {
     const safe = page.items.filter(isSafe);
     const failed = safe.filter((task) => !task.went_on_after_failure);
     wentOn.push(...safe.filter((task) => task.went_on_after_failure).map((task) => task.id));
-    ids.push(...failed.map((task) => task.id));
+    tasks.push(...failed);
     for (const { tenant } of failed) tenants.set(tenant, (tenants.get(tenant) ?? 0) + 1);
     lost.push(...page.items.filter((task) => !isSafe(task)).map((task) => task.id));
     cursor = page.next;
-  } while (cursor && ids.length < MAX_TASKS);
-  return { ids, tenants, hasMore: Boolean(cursor), lost, wentOn };
+  } while (cursor && tasks.length < MAX_TASKS);
+  return { tasks, tenants, hasMore: Boolean(cursor), lost, wentOn };
 }
 
 /** Replay a task, and return the error if that fails. At the key's request limit, wait and try again. */
-async function replay(id, isStopped) {
+async function replay({ id, ended_at }, isStopped) {
   for (;;) {
     try {
-      await post(`/tasks/${id}/replay`);
+      await post(`/tasks/${id}/replay`, {}, { seen: ended_at });
       return null;
     } catch (error) {
       if (error.code !== "rate_limited") return error;
@@ -97,7 +98,7 @@ const refusalTable = (refusals) =>
   ]);
 
 /** Replay the tasks in their order, and show the outcome in a dialog. Closing it or leaving the page stops that. */
-async function replayAll(ids, signal) {
+async function replayAll(tasks, signal) {
   const content = h("div");
   const title = t("Replay failed tasks");
   let isStopped = false;
@@ -119,15 +120,15 @@ async function replayAll(ids, signal) {
     facts(
       [t("Replayed"), number(replayed)],
       [t("Refused"), number(refusals.length)],
-      [t("Remaining"), number(ids.length - replayed - refusals.length)],
+      [t("Remaining"), number(tasks.length - replayed - refusals.length)],
     );
-  for (const id of ids) {
+  for (const task of tasks) {
     if (isStopped || interruption) break;
     update(content, counts());
-    const error = await replay(id, () => isStopped);
+    const error = await replay(task, () => isStopped);
     // An outage or a full quota would refuse all the others too.
     if (error?.temporary) interruption = error;
-    else if (error) refusals.push({ id, error });
+    else if (error) refusals.push({ id: task.id, error });
     else replayed++;
   }
   update(
@@ -146,19 +147,19 @@ export function replayButton(filters, hint, signal) {
   const state = FAILED_STATES.filter((name) => !filters.state || filters.state.includes(name));
   if (!hasRole("operator") || !state.includes("failed")) return null;
   const onclick = busy(async () => {
-    const { ids, tenants, hasMore, lost, wentOn } = await matchingTasks({ ...filters, state });
+    const { tasks, tenants, hasMore, lost, wentOn } = await matchingTasks({ ...filters, state });
     const skipped = [
       lost.length > 0 && [lostNote(lost.length), firstOf(lost)],
       wentOn.length > 0 && [wentOnNote(wentOn.length), firstOf(wentOn)],
     ];
     const withHint = (words) => [words, ...skipped.flat(), hint].filter(Boolean).join("\n");
     if (signal.aborted) return;
-    if (!ids.length) throw new Error(withHint(t("No failed task matches these filters.")));
+    if (!tasks.length) throw new Error(withHint(t("No failed task matches these filters.")));
     const question = hasMore
-      ? t("Replay the oldest {0} of the failed tasks that match these filters?", number(ids.length))
-      : t("Failed tasks that match these filters: {0}. Replay them?", number(ids.length));
+      ? t("Replay the oldest {0} of the failed tasks that match these filters?", number(tasks.length))
+      : t("Failed tasks that match these filters: {0}. Replay them?", number(tasks.length));
     const owners = firstOf([...tenants].map(([tenant, count]) => `${tenant} (${number(count)})`));
-    if (confirm(withHint(withTenant(question, owners)))) await replayAll(ids, signal);
+    if (confirm(withHint(withTenant(question, owners)))) await replayAll(tasks, signal);
   });
   return h("button", { onclick }, t("Replay failed tasks"));
 }

@@ -86,6 +86,7 @@ export function taskList(page) {
     head: heading(t("Tasks"), null, offersReplay && replayButton({ ...selected, model_calls }, hint, page.signal)),
     read: (parameters) => get("/tasks", { ...parameters, model_calls }),
     search: "argument",
+    reread: (id) => get(`/tasks/${id}`),
     filters,
     columns: [
       [t("Task"), (task) => link("tasks", task.id)],

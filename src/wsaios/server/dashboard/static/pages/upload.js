@@ -4,8 +4,8 @@ import { items, post } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
 import { number } from "../lib/format.js";
 import { t } from "../lib/language.js";
-import { errorText } from "../lib/messages.js";
 import { conversation } from "../lib/prompts.js";
+import { clearRefusals, refusalText, showRefusal } from "../lib/refusals.js";
 import { ownTenant } from "../lib/roles.js";
 import { currencyOf } from "../lib/usage.js";
 import { busy, card, empty, heading, note } from "../lib/widgets.js";
@@ -94,13 +94,15 @@ function livePreview(form, panel, rows, signal) {
       show(found, firstPrompts(found));
       rows.show(found.preview);
     } catch (error) {
-      if (asked === version)
-        show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, errorText(error)));
+      if (asked !== version) return;
+      show(null, error.isHint ? empty(error.message) : h("p", { class: "error" }, refusalText(form, error)));
+      showRefusal(form, error, { quietly: true });
     }
   }
   function outdate() {
     version += 1;
     clearTimeout(timer);
+    clearRefusals(form);
     const { file, attachments } = form.elements;
     if (!file.files.length || hasDocument(form))
       return show(null, empty(t("Choose a table to see its first prompts and the cost.")));

@@ -71,7 +71,7 @@ function runsCard(workflow, runs) {
   );
 }
 
-/** Show the graph of the version that the address names. The form always belongs to the version that new runs use. */
+/** Show the graph of the version that the address names. The form starts the newest version that new runs use. */
 export async function workflowPage({ root, id, query, signal }) {
   const path = `/workflows/${id}`;
   const workflow = await get(path);
@@ -81,10 +81,10 @@ export async function workflowPage({ root, id, query, signal }) {
   const definition = shown === latest ? latestDefinition : await get(`${path}/versions/${shown}`);
   const lists = h("div");
   const isSplit = Object.keys(workflow.route).length > 1;
-  const splitNote = isSplit && note(t("New runs use {0}. These are the inputs of v{1}.", routeText(workflow), latest));
+  const splitNote = isSplit && note(t("New runs use {0}. This form starts v{1}.", routeText(workflow), latest));
   const start =
     hasRole("submitter") &&
-    card(t("New run"), splitNote, startForm(workflow.name, latestDefinition, latestVersion(workflow).inputs));
+    card(t("New run"), splitNote, startForm(workflow.name, latestVersion(workflow), latestDefinition));
   update(
     root,
     itemHeading("workflows", t("Workflows"), workflow.name),

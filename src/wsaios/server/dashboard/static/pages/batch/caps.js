@@ -1,5 +1,5 @@
 // The form fields for a batch's caps on cost and tokens.
-import { patch, post } from "../../lib/api.js";
+import { get, patch, post } from "../../lib/api.js";
 import { h, refresh } from "../../lib/dom.js";
 import { field, fieldRow, numbersIn } from "../../lib/fields.js";
 import { dialogButton, formDialog } from "../../lib/form_dialog.js";
@@ -27,13 +27,15 @@ export const tokenField = (attributes) =>
 
 export const capsIn = (data) => numbersIn(data, "max_cost", "token_budget");
 
-const savedCaps = new Set();
+const savedCaps = new Map();
 
-export const noteSavedCap = (id) => savedCaps.add(id);
+/** Note that the visitor has saved a cap. `progress` is any number that grows once the work goes on. */
+export const noteSavedCap = (id, progress) => savedCaps.set(id, progress);
 
-/** Return a warning for work that is at its cap although the visitor has saved a new one. It may look just as before. */
-export const savedCapWarning = (id) =>
+/** Return a warning for work that has not gone on since the visitor saved its cap. It may look just as before. */
+export const savedCapWarning = (id, progress) =>
   savedCaps.has(id) &&
+  savedCaps.get(id) === progress &&
   h("p", { class: "warning", role: "status" }, t("The cap was saved, but it is still too low. Enter a higher one."));
 
 /** Return the fields with a batch's caps. Their ids differ from those of the form for a new batch. */
@@ -44,9 +46,10 @@ function capFields({ definition }, currency) {
 }
 
 async function raiseCaps(batch, data) {
+  const before = await get(`/batches/${batch.id}`);
   await patch(`/batches/${batch.id}`, capsIn(data));
   await post(`/batches/${batch.id}/resume`);
-  noteSavedCap(batch.id);
+  noteSavedCap(batch.id, before.done);
 }
 
 /** Return a form that changes the caps of a paused batch, and resumes it. */

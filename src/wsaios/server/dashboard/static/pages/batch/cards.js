@@ -53,7 +53,7 @@ export function statusCard(batch, hold, { capControl = raiseCapsForm } = {}) {
       h("p", {}, reasons[reason]),
       // The form has the amounts of a cap's message already, with their currency.
       !raisable && h("pre", {}, serverText(message)),
-      isAtCap(batch) && savedCapWarning(batch.id),
+      isAtCap(batch) && savedCapWarning(batch.id, batch.done),
       raisable && capControl(batch, currencyOf(batch.handler)),
     );
   }

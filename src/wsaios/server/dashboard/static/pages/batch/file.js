@@ -6,6 +6,7 @@ import { field, fieldRow } from "../../lib/fields.js";
 import { shortened } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { errorText, serverText } from "../../lib/messages.js";
+import { showRefusal } from "../../lib/refusals.js";
 import { table } from "../../lib/widgets.js";
 import { offerGrading } from "./expected.js";
 
@@ -159,10 +160,23 @@ export function fileBody(form) {
   return body;
 }
 
+const unset = (name) => (["skip", "include"].includes(name) ? t("Default") : t("Detect"));
+
+/** Describe each file option that the form now sets otherwise than a trial did. */
+export function changedFileOptions(form, trial) {
+  const describe = (name) => {
+    const { labels, options = [] } = form.elements[name];
+    const title = (value) =>
+      value ? ([...options].find((option) => option.value === value)?.text ?? value) : unset(name);
+    const [before, now] = [trial.form[name], optionValue(form, name)].map(title);
+    return t("{0} is “{1}”, not “{2}”", labels[0].textContent, before, now);
+  };
+  return SENT_OPTIONS.filter((name) => optionValue(form, name) !== String(trial.form[name] ?? "")).map(describe);
+}
+
 /** Return a column that says how each trial has read the file, if any of them or the form sets a file option. */
 export function fileOptionsColumns(form, trials) {
   const names = SENT_OPTIONS.filter((name) => optionValue(form, name) || trials.some((each) => each.form?.[name]));
-  const unset = (name) => (["skip", "include"].includes(name) ? t("Default") : t("Detect"));
   const line = (trial, name) =>
     h("div", {}, `${form.elements[name].labels[0].textContent}: ${trial.form[name] ?? unset(name)}`);
   return names.length ? [[t("File options"), (trial) => trial.form && names.map((name) => line(trial, name))]] : [];
@@ -218,13 +232,14 @@ function readingChoices(form, readings = {}) {
 
 function showPreview(form, preview, error) {
   const { columns = [], rows = [], notes = [], sheets = [] } = preview;
+  const isBesideField = error && showRefusal(form, Object.assign(error, { format: inFormWords }), { quietly: true });
   update(
     form.querySelector("#first-rows"),
     documentNote(form),
     table(
       rows,
       columns.map((name, index) => [name, (row) => shortened(row[index], 60)]),
-      error && h("p", { class: "error" }, errorText(Object.assign(error, { format: inFormWords }))),
+      error && !isBesideField && h("p", { class: "error" }, errorText(error)),
     ),
     readingChoices(form, error?.readings),
     notes.map((words) => h("p", { class: "file-note" }, noteOnFile(words))),

@@ -3,11 +3,12 @@ import { h } from "../../lib/dom.js";
 import { field, fieldRow, numbersIn } from "../../lib/fields.js";
 import { number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
+import { fieldError } from "../../lib/refusals.js";
 import { folded, withTenant } from "../../lib/widgets.js";
 import { zip } from "../../lib/zip.js";
 import { costField, tokenField } from "./caps.js";
 import { expectedColumns } from "./expected.js";
-import { checkFiles, fileBody, fileOptions } from "./file.js";
+import { changedFileOptions, checkFiles, fileBody, fileOptions } from "./file.js";
 import { SAMPLE_ROWS } from "./trial.js";
 import { wayFields } from "./ways.js";
 
@@ -134,6 +135,7 @@ export const steps = (models, chosen) => [
         field(t("Most tokens per answer"), "input", {
           type: "number",
           name: "max_tokens",
+          "data-field": "params.max_tokens",
           min: 1,
           placeholder: t("No limit"),
         }),
@@ -147,15 +149,15 @@ export const steps = (models, chosen) => [
   ),
 ];
 
-function jsonIn(data, name, label) {
+function jsonIn(data, name) {
   if (!data.get(name).trim()) return undefined;
   let value;
   try {
     value = JSON.parse(data.get(name));
   } catch (error) {
-    throw new Error(t("{0}: this is not valid JSON. {1}", label, error.message));
+    throw fieldError(name, `${t("Enter a JSON object.")} (${error.message})`);
   }
-  if (value?.constructor !== Object) throw new Error(t("{0}: this must be a JSON object.", label));
+  if (value?.constructor !== Object) throw fieldError(name, t("Enter a JSON object."));
   return value;
 }
 
@@ -195,10 +197,10 @@ export async function uploadOf(form, options) {
   for (const line of data.get("fields").split("\n")) if (line.trim()) body.append("fields", line.trim());
   for (const column of expectedColumns(form)) body.append("expect", column);
   const { files } = form.elements.attachments;
-  if (files.length && !body.has("attach")) throw new Error(t("Name the column that lists the attachments."));
+  if (files.length && !body.has("attach")) throw fieldError("attach", t("Name the column that lists the attachments."));
   if (files.length) body.set("attachments", await archiveOf(files), "attachments.zip");
-  const params = { ...jsonIn(data, "params", t("Parameters")), ...numbersIn(data, "max_tokens") };
-  const schema = jsonIn(data, "schema", t("Schema"));
+  const params = { ...jsonIn(data, "params"), ...numbersIn(data, "max_tokens") };
+  const schema = jsonIn(data, "schema");
   const labels = {
     labels: labelsIn(data),
     ...(data.get("labels").trim() && data.has("multi_label") && { multi_label: true }),
@@ -216,9 +218,11 @@ function newMaxTokens(form, trial) {
 /** Return the question that says what `fullRunOf` will run, and who pays. */
 export function fullRunQuestion(form, trial) {
   const maxTokens = newMaxTokens(form, trial);
+  const changed = changedFileOptions(form, trial);
   const sentences = [
     t("Rows to run: {0}.", number(trial.input_rows)),
     t("They use the model, prompt and parameters of this trial, and the caps that the form has now."),
+    changed.length > 0 && t("The file is read as in the trial, and not as the form now says: {0}.", changed.join("; ")),
     maxTokens &&
       t(
         "The new limit of {0} tokens per answer applies. The trial's rows are paid for again where it would change the answer.",

@@ -11,7 +11,7 @@ import { workLink } from "../task_details.js";
 import { messageView, partViews } from "./messages.js";
 import { briefValue, foldedJson } from "./texts.js";
 
-const CALL_FIELDS = ["tool", "arguments", "editable"];
+const CALL_FIELDS = ["tool", "arguments", "editable", "schemas"];
 const USUAL_ENDINGS = new Set(["stop", "tool_call", "tool_use", "end_turn"]);
 
 const isWait = ({ kind }) => ["approval", "wait_for"].includes(kind);
