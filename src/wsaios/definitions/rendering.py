@@ -30,6 +30,8 @@ PARTIAL: Final = "$partial"
 """The reserved column that marks a row whose text lacks a part of its document."""
 RECOGNISED: Final = "$ocr"
 """The reserved column that marks a row with text from OCR."""
+FILE_DIGEST: Final = "$file"
+"""The reserved column with the digest of a folder's file, of which a function may get only the path."""
 SHOWN: Final = "$shown"
 """The reserved column with the texts that later stages' prompts get in place of some columns, such as ``7.5%``.
 
@@ -37,6 +39,7 @@ A workflow's run has the texts of all its rows in an input of this name.
 """
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
+_RESERVED: Final = frozenset({ARGUMENTS, FILE_DIGEST, PARTIAL, RECOGNISED, SHOWN})
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})
 _REFUSED_FOR_WHOLE_REQUESTS: Final = asking_except("prompt", "multi_label")
 """A row with its own arguments does not use the template, and `multi_label` does nothing without labels."""
@@ -202,7 +205,7 @@ def why_unreadable(row: Mapping[str, Any]) -> str | None:
 
 def columns_of(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the input's columns in a stored row."""
-    return {name: value for name, value in row.items() if name not in {ARGUMENTS, PARTIAL, RECOGNISED, SHOWN}}
+    return {name: value for name, value in row.items() if name not in _RESERVED}
 
 
 def columns_and_arguments(row: Mapping[str, Any]) -> dict[str, Any]:

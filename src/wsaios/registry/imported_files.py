@@ -2,16 +2,24 @@
 
 import hashlib
 import sys
+import time
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from secrets import token_bytes
+from typing import Final, NamedTuple
+
+from wsaios.engines.invoke.code.project_imports import project_imports
+
+IMPORTS: Final = "the modules imported by "
+"""Precedes a handler's name in the revision of what it imports."""
 
 
 class _Imported(NamedTuple):
     spec: object
     path: Path
     digest: bytes
+    noted_ns: int
 
 
 class ImportedFiles:
@@ -20,6 +28,7 @@ class ImportedFiles:
     def __init__(self) -> None:
         self._by_module: dict[str, _Imported] = {}
         self._defined_in: dict[str, str] = {}
+        self._imports: dict[tuple[tuple[str, int], ...], str] = {}
 
     def note(self, handler: str, function: object) -> None:
         """Record the module that defines a handler's function, and the one that ``MODULE:FUNCTION`` names."""
@@ -31,7 +40,7 @@ class ImportedFiles:
             # A module that is reloaded gets a new spec.
             spec = getattr(module, "__spec__", None)
             if isinstance(file, str) and (name not in self._by_module or self._by_module[name].spec is not spec):
-                self._by_module[name] = _Imported(spec, Path(file), _digest(Path(file)))
+                self._by_module[name] = _Imported(spec, Path(file), _digest(Path(file)), time.time_ns())
 
     def edited(self, handlers: Iterable[str]) -> list[str]:
         """Return the edited files of these handlers. Clients see them, so the folders above a package are left out."""
@@ -43,8 +52,37 @@ class ImportedFiles:
                 names.append("/".join(imported.path.parts[-depth:]))
         return sorted(names)
 
+    def imports_revision(self, handler: str) -> dict[str, str]:
+        """Return the revision of the project's files that a handler imports, under its name; nothing if it has none.
+
+        Parsing them can take seconds, so it is put off until this is first called.
+        """
+        modules = sorted(self._modules_of(handler) & self._by_module.keys())
+        key = tuple((module, self._by_module[module].noted_ns) for module in modules)
+        if key and key not in self._imports:
+            self._imports[key] = _imports_digest(modules, min(noted_ns for _, noted_ns in key))
+        return {IMPORTS + handler: f"source:{digest}"} if (digest := self._imports.get(key)) else {}
+
     def _modules_of(self, handler: str) -> set[str]:
         return {handler.rpartition(":")[0], self._defined_in.get(handler, "")}
+
+
+def _imports_digest(modules: list[str], noted_ns: int) -> str:
+    files = project_imports(modules)
+    digest = hashlib.sha256()
+    for name, path in sorted(files.items()):
+        # This process may run the earlier text of a file that was edited since, which is then like no other.
+        content = token_bytes() if _was_edited(path, noted_ns) else _digest(path)
+        digest.update(name.encode() + content)
+    return digest.hexdigest()[:32] if files else ""
+
+
+def _was_edited(path: Path, since_ns: int) -> bool:
+    try:
+        status = path.stat()
+    except OSError:
+        return False
+    return any(since_ns < time_ns <= time.time_ns() for time_ns in (status.st_mtime_ns, status.st_ctime_ns))
 
 
 def _digest(path: Path) -> bytes:

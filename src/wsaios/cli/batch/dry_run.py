@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from wsaios.batches.costs.changes import is_same_command
+from wsaios.batches.costs.changes import describe_cost, is_same_command
 from wsaios.batches.costs.estimate import estimate_alone, estimate_plan
 from wsaios.batches.costs.history import sealed_batches
 from wsaios.batches.plan.options.request import BatchRequest
@@ -18,10 +18,10 @@ from wsaios.batches.progress.displays import progress_for, reading_progress
 from wsaios.batches.results.tally import describe_rows
 from wsaios.batches.run.batch_marks import BatchMarks
 from wsaios.batches.run.replaced_batches import is_of_job
+from wsaios.cli.batch.function_dry_run import count_rows
 from wsaios.cli.common.client_records import ClientRecords
 from wsaios.cli.terminal.output import only_json, plain, print_json, print_lines, printable
 from wsaios.cli.terminal.streams import print_stderr
-from wsaios.definitions.batch_definitions import no_effect
 from wsaios.definitions.examples import encode_examples, examples_instruction
 from wsaios.definitions.model_inputs import estimate_text_tokens
 from wsaios.inference.formats.refusals import BREAKPOINT
@@ -49,9 +49,10 @@ def print_preview(
     request: BatchRequest, *, ledger: str | None = None, checks_out: bool = True, quiet: bool = False, as_json: bool
 ) -> None:
     """Validate the request and its input, and print the first prompts and the estimates. Changes no ledger."""
-    if request.handler is not None:
-        raise no_effect("dry_run", "applies only to --model; to try a handler, use --limit")
     url = ledger_from(Path.cwd(), ledger)
+    if request.handler is not None:
+        _print_rows_to_run(request, url, checks_out=checks_out, quiet=quiet, as_json=as_json)
+        return
     with only_json() if as_json else nullcontext():
         plan, estimate = asyncio.run(_estimate(request, url, checks_out=checks_out, quiet=quiet))
         deleted = asyncio.run(_answers_to_delete(plan, url)) if request.delete_earlier else None
@@ -74,6 +75,20 @@ def print_preview(
             print_lines(
                 [f"folds: {folds}, which ask {asked}, each with the other folds' examples; the estimates include them"]
             )
+
+
+def _print_rows_to_run(request: BatchRequest, url: str, *, checks_out: bool, quiet: bool, as_json: bool) -> None:
+    with only_json() if as_json else nullcontext():
+        plan, reused, to_run = asyncio.run(count_rows(request, url, checks_out=checks_out, quiet=quiet))
+        deleted = asyncio.run(_answers_to_delete(plan, url)) if request.delete_earlier else None
+    if as_json:
+        counts = {"rows": plan.checked.rows, "reused": reused, "to_run": to_run}
+        print_json(counts | ({"delete_earlier": deleted} if request.delete_earlier else {}))
+        return
+    total = f"dry run: {amount(plan.checked.rows, 'row')} for {request.callee}; nothing was run"
+    print_lines([printable(total), describe_cost(plan, reused, to_run)])
+    if request.delete_earlier:
+        print_lines([f"--delete-earlier: {_describe_deletion(deleted, reused)}"])
 
 
 def _example_lines(plan: BatchPlan, estimate: Preview) -> Iterator[str]:

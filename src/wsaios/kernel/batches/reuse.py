@@ -138,6 +138,7 @@ class LookUp(msgspec.Struct, frozen=True):
         jobs: The tenant's open jobs at providers, by token, each with the endpoint that has it.
         sources: The batches whose answers it may take; None for all of the tenant.
         later_stages: The handlers that follow the rows' stage, which is the same for all.
+        function_scope: If that stage is a function, the batch's metadata of this name; otherwise empty.
     """
 
     shard: Shard
@@ -150,6 +151,7 @@ class LookUp(msgspec.Struct, frozen=True):
     sources: Sources | None = None
     calls: Calls | None = None
     later_stages: tuple[str, ...] = ()
+    function_scope: str = ""
 
     @property
     def batch(self) -> int:

@@ -56,6 +56,7 @@ class HandlerInfo(msgspec.Struct, frozen=True):
         known: False if only workers have the handler, and none of them has described it yet.
         price, spec: For a model, what an estimate needs. A filler with as many tokens stands for its system text.
         revisions: For a model with several endpoints, a digest that changes when other endpoints get its calls.
+            For a function, one of the project's files that it imports.
         falls_back: Whether it is a model in whose place a fallback answers now.
         model_and_server: For a model, what the function of that name returns; empty if it is not known.
         placements: For a model that the scheduler has loaded itself, the device and the dtype of each instance.

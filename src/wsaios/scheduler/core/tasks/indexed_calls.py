@@ -6,7 +6,7 @@ from typing import Final
 from wsaios.kernel.batches.reuse import Calls
 from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.ids import decode, encode
-from wsaios.kernel.tasks.task import Batch, Shard, Task
+from wsaios.kernel.tasks.task import MODEL, Batch, Shard, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _OWN_LOOK_UPS: Final = ("reuse", "provider_batch", "cheap_model")
@@ -16,6 +16,8 @@ _OWN_LOOK_UPS: Final = ("reuse", "provider_batch", "cheap_model")
 def indexing_batch(table: TaskTable, shard: Shard) -> Batch | None:
     """Return the batch that has the entries of a shard's tasks: their own, or that of the rows which made the calls."""
     own = table.batches.get(shard.batch)
+    if not shard.handler.startswith(MODEL):
+        return own if own is not None and "function_scope" in own.meta else None
     above = table.lineages.calling_batch(shard)
     if above is None or "reuses_calls" not in above.meta:
         return own
