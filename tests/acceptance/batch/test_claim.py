@@ -11,9 +11,7 @@ from wsaios.ledger.sqlite import SqliteLedger
 OTHERS = {
     "another file": (("b.csv",), "r.jsonl belongs to {id}"),
     "another mapping": (("a.csv", "work:shout", "--map", "text=name"), "finished 5 rows for r.jsonl in {id}"),
-    "another id": (("a.csv", "work:shout", "--id", "name"), "finished 5 rows for r.jsonl in {id}"),
     "another limit": (("a.csv", "work:shout", "--limit", "2"), "--limit 2 shrinks it"),
-    "more attempts": (("a.csv", "work:shout", "--max-attempts", "5"), "finished 5 rows for r.jsonl in {id}"),
 }
 
 
@@ -44,9 +42,7 @@ def test_an_input_that_changed_before_the_batch_finished_is_a_different_batch(fo
     assert folder.run(*command("a.csv"), WSAIOS_FAILPOINT="batch.before_rename").status == -9
     folder.texts("a.csv", 6)
     done = folder.run(*command("a.csv"))
-    assert (done.status, "has finished 5 rows" in done.err) == (2, True)
-    assert "r.jsonl" not in folder.names()
-    assert folder.run(*command("a.csv"), "--overwrite").status == 0
+    assert (done.status, "reusing 5 rows, running 1 row" in done.err) == (0, True)
     assert len(folder.lines("r.jsonl")) == 6
 
 

@@ -88,6 +88,8 @@ def project(folder):
     return Project(folder)
 
 
+@pytest.mark.slow
+@pytest.mark.critical
 def test_one_new_file_among_2000_runs_the_function_once(project):
     for number in range(2000):
         project.folder.write(f"recordings/{number:04}.mp3", f"{number % 1000:03}")
@@ -135,7 +137,7 @@ def test_a_later_stage_keeps_its_result_after_a_stage_that_returns_none(project)
 def test_the_whole_file_keeps_the_rows_of_a_trial(project):
     project.shout("abc", "--limit", "2")
 
-    assert project.shout("abc") == ["c"]
+    assert project.shout("abc", "--max-attempts", "5") == ["c"]
 
 
 def test_overwrite_fresh_and_a_new_file_run_all_rows(project):

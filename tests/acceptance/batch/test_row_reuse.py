@@ -37,13 +37,27 @@ def test_a_changed_run_pays_only_for_new_requests(job, where, request):
     assert job.run("reply") == 4
     earlier = job.results
     job.rows("c", "b", "a")
-    assert job.run("reply", status=2) == 0
-    assert "run them again, with their steps and tools; stored answers of models are reused" in job.output
+    assert job.run("reply") == 2
+    assert job.results[:0:-1] == earlier
+    assert job.tools == ["a", "b", "c"]
+    job.rows("d", "b", "a")
     assert job.run("reply", "--overwrite") == 2
     assert "reused: 4 model calls from earlier batches, at no cost (--fresh asks" in job.output
     assert "pays for them again" not in job.output
     assert job.results[:0:-1] == earlier
-    assert job.tools == ["a", "a", "b", "b", "c"]
+    assert job.tools == ["a", "a", "b", "b", "c", "d"]
+
+
+def test_kept_rows_remember_their_model(job):
+    job.rows("a", "b")
+    job.run("reply")
+    job.rows("a")
+    assert job.run("reply") == 0
+    job.folder.write("wsaios.toml", CONFIG.replace("first", "second"))
+    assert job.run("reply", status=2) == 0
+    job.rows("a", "c")
+    assert job.run("reply", status=2) == 0
+    assert "the model or server of model/" in job.output
 
 
 def test_an_edited_function_pays_for_its_changed_requests_and_another_model_for_all(job):

@@ -35,17 +35,19 @@ def service(monkeypatch):
         yield service
 
 
-def test_recordings_are_paid_once_until_their_folder_changes(service, tmp_path):
+def test_recordings_are_paid_once_unless_the_run_overwrites(service, tmp_path):
     steps = [FUNCTION, *RECORDINGS, console(COMMANDS.text), console(COMMANDS.text), recording("wednesday.mp3", "Fine.")]
-    outcomes = follow([*steps, console(f"$ {RUN}"), console(f"$ {RUN} --overwrite")], tmp_path)
+    outcomes = follow(
+        [*steps, console(f"$ {RUN}"), recording("thursday.mp3", "Late."), console(f"$ {RUN} --overwrite")], tmp_path
+    )
 
     assert difference(next(outcomes)) == ""
     assert [request.path for request in service.requests] == ["/v1/audio/transcriptions"] * 2
     assert difference(next(outcomes)) == ""
-    assert "wsaios: --out: speech:transcribe has finished 2 rows" in next(outcomes).found
-    assert len(service.requests) == 2
+    assert "reusing 2 rows, running 1 row" in next(outcomes).found
+    assert len(service.requests) == 3
     next(outcomes)
-    assert len(service.requests) == 5
+    assert len(service.requests) == 7
 
 
 def test_the_path_is_relative_to_the_folder(service, tmp_path):

@@ -60,7 +60,7 @@ async def results_to_keep(
     meta = earlier.meta
     # A scheduler of release 0.16.0 stores the scope, but indexes nothing.
     is_indexed = "function_scope" in meta and ("indexed_functions" in meta or "earlier_models" in meta)
-    if not is_indexed or _stages(meta) != list(plan.request.stages) or not plan.has_input(meta.get("input")):
+    if not is_indexed or not _is_same_job(plan, meta):
         return None
     models = called_models(meta)
     current = await current_models(plan, sorted(models)) if models else {}
@@ -74,8 +74,11 @@ async def results_to_keep(
     return KeptResults(meta["function_scope"], models, change)
 
 
-def _stages(meta: Mapping[str, Any]) -> list[str]:
-    return [meta["handler"], *(stage["handler"] for stage in meta.get("way") or ())]
+def _is_same_job(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:
+    """Return whether a batch passed the same columns of the same input to the same handlers."""
+    stages = [meta["handler"], *(stage["handler"] for stage in meta.get("way") or ())]
+    has_same_calls = stages == list(plan.request.stages) and meta.get("map") == dict(plan.intake.mapping.pairs)
+    return has_same_calls and plan.has_input(meta.get("input"))
 
 
 async def count_kept_rows(plan: BatchPlan, scope: str, ask: Ask) -> int:

@@ -132,9 +132,7 @@ async def test_overwrite_runs_an_edited_function_again_and_only_once():
     job = {"handler": "changed_job:ask", "mapping": {"word": "word"}}
     write_job("old")
     await run(**job, limit=1)
-    with pytest.raises(InvalidInput, match="changed_job:ask has finished 1 row"):
-        await run(**job)
-    await run(**job, overwrite=True)
+    assert (await run(**job)).reused == 1
     write_job("new")
     assert [(await run(**job, overwrite=True)).ran for _ in range(2)] == [3, 0]
     assert results() == ["new"] * 3
