@@ -8,6 +8,9 @@ import pytest
 from tests.compatibility.batch_keys import RECORDED, SHARED, SINGLE, workplace
 
 RELEASED = json.loads(RECORDED.read_text(encoding="utf-8"))
+# A chain of functions now stores its rows, so that a later batch can keep its results. No key depends on that.
+for chain in ("handler, then", "handler, then with a queue"):
+    RELEASED["batch run"][chain]["definition"]["store_columns"] = True
 
 
 @pytest.fixture(scope="module", autouse=True)
