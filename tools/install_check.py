@@ -208,6 +208,10 @@ def check_readme(installation: Installation, wheel: Path) -> None:
     installation.uv_pip("install", f"{wheel}{later_extras}", *APPLICATION)
     later_blocks = [block for block in blocks(ENGLISH) if block != first_example(ENGLISH)]
     check_examples(installation, later_blocks, installation.environment)
+    # The tests run the agent on a scripted model. Here it only has to find its libraries.
+    packages = re.findall(r"\$ pip install ([a-z-]+)", ENGLISH.read_text(encoding="utf-8"))
+    installation.uv_pip("install", *packages)
+    installation.run("python", "-c", next(block.text for block in later_blocks if block.file == "support.py"))
 
 
 def check_all_extras(installation: Installation) -> str:

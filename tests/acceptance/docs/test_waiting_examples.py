@@ -118,6 +118,15 @@ def test_the_agent_guide_and_its_recipes(tmp_path):
 
 
 @pytest.mark.slow
+def test_the_function_of_the_readme(tmp_path):
+    (tmp_path / "tasks.py").write_text(code_of(ENGLISH, "tasks.py"))
+
+    results, requests = run_program(tmp_path, "tasks", {"reply": {"request": "Say that it was refunded."}})
+
+    assert (results, len(requests)) == ({"reply": ["Your order has been refunded.", 1]}, 1)
+
+
+@pytest.mark.slow
 def test_the_agent_of_the_readme(tmp_path):
     (tmp_path / "support.py").write_text(code_of(ENGLISH, "support.py"))
     calls = {"support": {"ticket_id": "T-1", "message": "Please refund order A17"}}
