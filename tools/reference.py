@@ -7,13 +7,13 @@ import importlib
 import inspect
 import re
 import sys
-from annotationlib import Format
+from annotationlib import Format, get_annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
-from typing import Any, get_args
+from typing import Any, get_args, is_typeddict
 
 import typer
 
@@ -164,6 +164,9 @@ def _bare(annotation: object) -> object:
 
 
 def _signature(name: str, value: Callable[..., object]) -> str:
+    if is_typeddict(value):
+        fields = (f"    {field}: {_bare(kind)}" for field, kind in get_annotations(value, format=Format.STRING).items())
+        return "\n".join([f"class {name}(TypedDict, total=False):", *fields])
     signature = inspect.signature(value, annotation_format=Format.FORWARDREF)
     parameters = [
         one.replace(annotation=_bare(one.annotation)) for one in signature.parameters.values() if one.name != "self"

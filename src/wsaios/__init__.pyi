@@ -11,6 +11,8 @@ from .engines.invoke.verdicts import RetryAfter as RetryAfter
 from .kernel.chats.turns import ChatFile as ChatFile
 from .kernel.chats.turns import ChatInfo as ChatInfo
 from .kernel.chats.turns import ChatTurn as ChatTurn
+from .kernel.chats.turns import Reasoning as Reasoning
+from .kernel.chats.turns import Text as Text
 from .kernel.chats.turns import ToolCall as ToolCall
 from .kernel.costs.quota import QuotaView as QuotaView
 from .kernel.costs.usage import Usage as Usage
@@ -23,6 +25,7 @@ from .kernel.functions.transcript import TranscriptStep as TranscriptStep
 from .kernel.goals.state_value import StateChange as StateChange
 from .kernel.goals.state_value import StateValue as StateValue
 from .kernel.monitoring.attention import AttentionItem as AttentionItem
+from .kernel.option_types import ChatOptions as ChatOptions
 from .kernel.policy import FairShare as FairShare
 from .kernel.ports.model import ModelInput as ModelInput
 from .kernel.ports.model import ModelOutput as ModelOutput

@@ -1,4 +1,4 @@
-"""``kill -9`` after each commit of two turns loses no message, and hides or repeats no effect."""
+"""``kill -9`` after each commit of two turns and a regenerate loses no message, and hides or repeats no effect."""
 
 import os
 import signal
@@ -36,7 +36,7 @@ def logged(verb):
 async def check_recovery(url):
     async with AsyncClient(url) as client:
         chat = client.chat("support", "T-1")
-        turns = await chat.turns()
+        turns = [turn for latest in await chat.turns() for turn in (*latest.replaced, latest)]
         assert set(logged("sent")) <= {turn.text for turn in turns}
         states = {call.arguments["city"]: call.state for turn in turns for call in turn.calls if call.tool == "ship"}
         assert set(logged("shipped")) <= set(states)
@@ -48,21 +48,28 @@ async def check_recovery(url):
         assert await chat.read_file(first, first.files[0]) == program.LABEL[1]
     assert sorted(logged("shipped")) == sorted(["Berlin", "Paris", *unconfirmed])
     assert not logged("charged")
-    assert (first.state, [call.result for call in second.calls]) == ("cancelled", ["parcel to Paris"])
-    assert lines_of(second.reply) == [
+    (replaced,) = second.replaced
+    assert (first.state, [call.result for call in replaced.calls]) == ("cancelled", ["parcel to Paris"])
+    assert (first.parts[0].text, second.parts[1].text, second.calls) == ("One moment.", "One moment.", [])
+    first_turn = [
         'call: ship {"city": "Berlin"}',
-        "result: parcel to Berlin",
+        "result: PARCEL TO BERLIN",
         "call: charge {}",
         "result: Not run: the turn ended before this call was approved and begun.",
         f"assistant: {UNFINISHED}",
-        "user: Paris",
     ]
+    assert lines_of(replaced.reply) == [*first_turn, "user: Paris"]
+    *earlier, _, call, result, _, message = lines_of(second.reply)
+    assert earlier == first_turn
+    assert (call, result, message) == ('call: ship {"city": "Paris"}', "result: PARCEL TO PARIS", "user: Paris")
 
 
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("database", ["sqlite", "postgres"])
 @pytest.mark.parametrize("first_commit", range(1, STRIDE + 1))
-async def test_two_turns_survive_a_kill_after_any_commit(first_commit, database, tmp_path, monkeypatch, request):
+async def test_two_turns_and_a_regenerate_survive_a_kill_after_any_commit(
+    first_commit, database, tmp_path, monkeypatch, request
+):
     for commit in count(first_commit, STRIDE):
         folder = tmp_path / str(commit)
         folder.mkdir()

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from wsaios.cli.common.transcript import Line, labelled_lines
 from wsaios.cli.terminal.output import printable
-from wsaios.kernel.chats.turns import OPEN, ChatTurn, ToolCall
+from wsaios.kernel.chats.turns import OPEN, ChatFile, ChatTurn, Text, ToolCall
 from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.costs.usage import format_usage
 from wsaios.kernel.reports.views import amount
@@ -36,13 +36,14 @@ def export_row(tenant: str, chat: str, turns: Sequence[ChatTurn]) -> dict[str, A
 def _turn_lines(turn: ChatTurn) -> Iterator[Line]:
     if turn.text:
         yield "user", turn.text
-    for file in turn.files:
-        yield "file", f"{file.name} ({file.media_type}, {amount(file.size_bytes, 'byte')})"
-    for call in turn.calls:
-        yield from _call_lines(call, is_open=turn.state == OPEN)
-    if turn.reply is not None:
-        yield "assistant", as_text(turn.reply)
-    if turn.partial_reply:
+    yield from map(_file_line, turn.files)
+    for part in turn.parts:
+        if isinstance(part, ToolCall):
+            yield from _call_lines(part, is_open=turn.state == OPEN and part in turn.calls)
+        elif isinstance(part, Text):
+            yield "assistant" if part.answer or turn.reply is not None else "unfinished", part.text
+    # What a handler has written by itself is no part.
+    if turn.partial_reply and not any(isinstance(part, Text) for part in turn.parts):
         yield "unfinished", turn.partial_reply
     if turn.state not in {OPEN, "succeeded"}:
         yield turn.state, turn.error or "the turn ended without a reply"
@@ -56,4 +57,10 @@ def _call_lines(call: ToolCall, *, is_open: bool) -> Iterator[Line]:
         while_open, once_ended = _UNFINISHED_CALLS[call.state]
         yield "no result", while_open if is_open else once_ended
     else:
-        yield "result" if call.state == "succeeded" else call.state, as_text(call.result)
+        result = as_text(call.result) if call.output is None else call.output
+        yield "result" if call.state == "succeeded" else call.state, result
+    yield from map(_file_line, call.files)
+
+
+def _file_line(file: ChatFile) -> Line:
+    return "file", f"{file.name} ({file.media_type}, {amount(file.size_bytes, 'byte')})"

@@ -69,7 +69,13 @@ def _previews_of(
         attempt = call.attempts[given.row]
         if attempt.stream_to is not None:
             write = partial(write_piece, call.context)
-            previews[index] = Preview(given.row, attempt.stream_to.name, write, must_stream=must_stream(attempt))
+            previews[index] = Preview(
+                given.row,
+                attempt.stream_to.name,
+                write,
+                must_stream=must_stream(attempt),
+                shows_reasoning=attempt.shows_reasoning,
+            )
         elif must_stream(attempt):
             previews[index] = Preview(given.row, "", lambda _row, _piece: None, must_stream=True)
     return previews

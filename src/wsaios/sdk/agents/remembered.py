@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from wsaios.engines.invoke.context import Context
 from wsaios.engines.invoke.context_internals import attempts_of, journal_of
-from wsaios.kernel.chats.turns import CallState, ToolCall
+from wsaios.kernel.chats.stored import StoredCall
+from wsaios.kernel.chats.turns import CallState
 from wsaios.kernel.codec.json_text import JsonWriter
 from wsaios.kernel.functions.durable import StepRecord
 from wsaios.kernel.tasks.task import MAX_PAYLOAD_BYTES
@@ -52,7 +53,7 @@ class RememberedCall:
         self,
         context: Context,
         name: str,
-        call: ToolCall,
+        call: StoredCall,
         function: Callable[..., Any],
         outcome_of: Callable[[Any], Outcome] = _succeeded,
     ) -> None:

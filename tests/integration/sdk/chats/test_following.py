@@ -2,10 +2,12 @@
 
 import asyncio
 
+from tests.acceptance.model_service import USAGE, delta, events
 from tests.integration.sdk.chats import shop
+from tests.integration.sdk.chats.agent_loop import chat_with, script
 from tests.polling import TIMEOUT_S, eventually
 from wsaios.kernel.ids import decode
-from wsaios.kernel.tasks.live_text import TextCursor
+from wsaios.kernel.tasks.live_text import REASONING, TextCursor
 from wsaios.scheduler.requests import ReadTexts
 
 
@@ -29,3 +31,18 @@ async def test_a_call_wakes_only_those_who_follow_the_turn(scheduler):
     # The change is still reported to a reader who was between two requests.
     assert await next_page(scheduler, cursor, wait_s=0) is not None
     assert await next_page(scheduler, TextCursor(task, cursor.positions, cursor.leader), wait_s=0) is None
+
+
+async def test_only_those_who_follow_a_turn_get_its_reasoning(scheduler, service):
+    thoughts = [{"choices": [{"index": 0, "delta": {"reasoning_content": text}}]} for text in ("H", "m")]
+    end = {"choices": [{"index": 0, "delta": {}, "finish_reason": "stop"}], "usage": USAGE}
+    script(service, events(*thoughts, delta("Yes"), end, "[DONE]"))
+    chat = chat_with(scheduler)
+    task = await chat.send("Well?")
+    await task.result(TIMEOUT_S)
+
+    reasoning, _ = (await chat.turns())[0].parts
+    followed = await next_page(scheduler, TextCursor(decode(task.id), revision=0))
+    texts = {piece.name: piece.text for piece in followed.pieces}
+    assert texts == {reasoning.step + REASONING: "Hm", reasoning.step: "Yes"}
+    assert [piece.text async for piece in task.stream()] == ["Yes"]

@@ -11,7 +11,7 @@ from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import PDF, PHOTO, PNG, lines_of, say
 from wsaios import Context
 from wsaios.clients import durable
-from wsaios.kernel.chats import history
+from wsaios.kernel.chats import cuts, history
 from wsaios.kernel.errors import InvalidInput
 from wsaios.scheduler.service.chats import reading
 
@@ -71,7 +71,7 @@ async def test_files_are_read_back(on_each_database):
 
 
 async def test_the_oldest_files_give_way_to_a_note_when_a_request_would_be_too_large(scheduler, monkeypatch):
-    monkeypatch.setattr(history, "MAX_FILES_BYTES", 2 * len(PDF))
+    monkeypatch.setattr(cuts, "MAX_FILES_BYTES", 2 * len(PDF))
     chat = scheduler.chat("obey", "T-1")
     for name in ("a.pdf", "b.pdf", "c.pdf"):
         await say(chat, "Look", files=[(name, PDF)])

@@ -5,6 +5,7 @@ from typing import Any, Final
 from wsaios.inference.formats.deltas import has_content
 from wsaios.inference.openai.answers import piece_of
 from wsaios.inference.openai.streams.streamed_answer import StreamedAnswer
+from wsaios.kernel.ports.model import ModelOutput
 
 _JOINED_BY_ANSWER: Final = frozenset({"role", "content", "tool_calls"})
 _ONLY_IN_CHUNKS: Final = frozenset({"obfuscation"})
@@ -23,8 +24,8 @@ class JoinedResponse:
         self._choice: dict[str, Any] = {}
         self._message: dict[str, Any] = {}
 
-    def add(self, event: dict[str, Any]) -> str:
-        """Take the next chunk, and return its text."""
+    def add(self, event: dict[str, Any]) -> ModelOutput:
+        """Take the next chunk, and return its piece of the answer."""
         chunk = self.answer.without_repeats(event)
         piece = piece_of(chunk)
         self.answer.add(piece)
@@ -38,7 +39,7 @@ class JoinedResponse:
             earlier = None if name in _REPEATED_IN_DELTAS else self._message.get(name)
             continues = isinstance(value, str | list) and type(earlier) is type(value)
             self._message[name] = earlier + value if continues else value
-        return str(piece.value)
+        return piece
 
     def document(self, *, is_chat: bool) -> dict[str, Any]:
         """Return the response of the chat API, or else of the completions API."""

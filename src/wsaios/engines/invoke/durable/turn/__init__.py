@@ -1,0 +1,1 @@
+"""What a durable function does as the turn of a chat."""

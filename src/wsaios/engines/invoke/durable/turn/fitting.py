@@ -1,0 +1,99 @@
+"""Fit a request into its model's context by leaving out earlier turns, and note a refusal that this can't mend."""
+
+from collections.abc import Sequence
+from functools import cached_property
+from http import HTTPStatus
+from itertools import accumulate
+from typing import Final, NamedTuple
+
+import msgspec
+
+from wsaios.engines.provider.classify import blames_input, exceeds_context
+from wsaios.kernel.chats.history import exchanges_of
+from wsaios.kernel.chats.messages import Item, text_of, user_texts
+from wsaios.kernel.chats.stored import RefusalNote, StoredTurn
+from wsaios.kernel.errors import TaskFailed
+from wsaios.kernel.providers.stored_response import stored_response
+
+_REFUSED: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.CONTENT_TOO_LARGE, HTTPStatus.UNPROCESSABLE_CONTENT)
+_KEPT_OF_TOO_LONG_CHARS: Final = 1000
+
+
+class _Place(NamedTuple):
+    """Where a turn begins among the messages of a request."""
+
+    task: str
+    position: int
+
+
+def is_refusal(error: TaskFailed) -> bool:
+    """Return whether a model has refused the content of a request."""
+    if (response := stored_response(error.traceback)) is not None:
+        return response.status in _REFUSED or _is_too_long(error)
+    return error.kind in {"InvalidInput", "InvalidRequest"}
+
+
+def _is_too_long(error: TaskFailed) -> bool:
+    response = stored_response(error.traceback)
+    is_too_large = response is not None and response.status == HTTPStatus.CONTENT_TOO_LARGE
+    return is_too_large or exceeds_context(f"{error.message} {error.traceback}")
+
+
+class Fitting:
+    """The messages of one request, from the turn `start` on. `turns` are those that the handler has been given."""
+
+    def __init__(self, items: list[Item], turns: Sequence[StoredTurn], start: str) -> None:
+        self.start = start
+        self._items = items
+        self._turns = turns
+
+    def items(self) -> list[Item]:
+        """Return the messages to send. Those before the first turn, such as the system prompt, always stay."""
+        if self.start <= self._turns[0].task or not self._places:
+            return self._items
+        return self._items[: self._places[0].position] + self._items[self._kept()[0].position :]
+
+    def shorten(self, error: TaskFailed) -> bool:
+        """Leave out half of the earlier turns, by size, if that may mend a refusal. Return whether it may."""
+        kept = self._kept()
+        if not (_is_too_long(error) and kept and kept[0].task != self._turns[-1].task):
+            return False
+        offsets = [0, *accumulate(len(msgspec.json.encode(item)) for item in self._items)]
+        middle = (offsets[kept[0].position] + offsets[kept[-1].position]) / 2
+        self.start = next(task for task, position in kept if task != kept[0].task and offsets[position] >= middle)
+        return True
+
+    def note_of(self, error: TaskFailed) -> RefusalNote | None:
+        """Return what later histories must do about a final refusal; None if the request has nothing of the chat."""
+        texts = [text_of(item.get("content")) for item in self._items]
+        if not (self._places or any(self._turns[-1].text in text for text in texts)):
+            return None
+        if not _is_too_long(error):
+            return RefusalNote(keeps_chars=0 if blames_input(error) else None)
+        # If the handler has reworded the earlier turns, only the next history can leave some of them out.
+        is_reworded = not self._places and any(self._turns[0].text in text for text in texts)
+        start = self._turns[len(self._turns) // 2].task if is_reworded else ""
+        return RefusalNote(keeps_chars=_KEPT_OF_TOO_LONG_CHARS, start=start)
+
+    def _kept(self) -> list[_Place]:
+        return [place for place in self._places if place.task >= self.start]
+
+    @cached_property
+    def _places(self) -> list[_Place]:
+        """The latest turns whose messages the request has word for word, and the running one; or none at all."""
+        texts = user_texts(self._items)
+        exchanges = exchanges_of(self._turns, "chat_completions")
+        *earlier, (own_task, own_text) = [(turn.task, text_of(items[0]["content"])) for turn, items in exchanges]
+        # The handler may have reworded this turn's message, or added messages after it.
+        end = max((position for position, text in texts.items() if text == own_text), default=max(texts, default=0))
+        unmatched = (position for position in reversed(texts) if position < end)
+        places = []
+        for task, text in reversed(earlier):
+            match = next((position for position in unmatched if texts[position] == text), None)
+            if match is None:
+                break
+            places.append(_Place(task, match))
+        if not places:
+            return []
+        own = _Place(own_task, min(position for position in texts if position > places[0].position))
+        return [*reversed(places), own]

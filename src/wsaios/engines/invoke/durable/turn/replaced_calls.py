@@ -1,0 +1,32 @@
+"""Answer a call from the equal one that a replaced turn has made, so that regenerating repeats no effect."""
+
+from wsaios.kernel.chats.stored import StoredCall, StoredTurn
+
+
+class ReplacedCalls:
+    """The calls that have begun in the turns that the running one replaces. Each stands for only one new call."""
+
+    def __init__(self, own: StoredTurn) -> None:
+        self._unused = [call for turn in own.replaced for call in turn.calls if call.state in {"begun", "succeeded"}]
+        self._by_name: dict[str, StoredCall | None] = {}
+
+    def __bool__(self) -> bool:
+        """Return whether the replaced turns have made any call."""
+        return bool(self._unused or self._by_name)
+
+    def standing_for(self, name: str, call: StoredCall) -> StoredCall | None:
+        """Return the earlier call whose outcome a new one gets, if any. `name` identifies the new one in its turn."""
+        if name not in self._by_name:
+            earlier = next((earlier for earlier in self._unused if _is_equal(earlier, call)), None)
+            if earlier is not None:
+                self._unused.remove(earlier)
+            self._by_name[name] = earlier
+        return self._by_name[name]
+
+
+def _is_equal(earlier: StoredCall, call: StoredCall) -> bool:
+    if earlier.digest:
+        return earlier.digest == call.digest
+    # Release 0.16.0 stored only the arguments that an approval shows.
+    asked = earlier.arguments if earlier.asked_arguments is None else earlier.asked_arguments
+    return earlier.tool == call.tool and asked == call.arguments

@@ -1,0 +1,77 @@
+"""Decide how much of each turn a history has, so that what a provider has refused can't fail the later turns."""
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from wsaios.kernel.chats.stored import ReadNote, StoredTurn
+from wsaios.kernel.chats.turns import MAX_FILES_BYTES
+
+_FILTERED_IN_A_ROW: Final = 3
+"""After so many filtered turns, the filter may object to the turn before them, whose ending no model had read."""
+
+
+class Cut(NamedTuple):
+    """What a history has of a turn.
+
+    Attributes:
+        chars: The length to which its message and its results are cut, if they are.
+        has_files: Its files are sent, and not only named.
+        has_answers: The assistant's texts are kept.
+    """
+
+    chars: int | None = None
+    has_files: bool = False
+    has_answers: bool = True
+
+
+def cuts_of(turns: Sequence[StoredTurn]) -> list[Cut]:
+    """Return the cut of each turn. The last turn is the running one, whose texts are never cut."""
+    with_files = set(_turns_with_files(turns))
+    cuts = [Cut(has_files=turns[-1].task in with_files)]
+    filtered_count = 0
+    for turn in reversed(turns[:-1]):
+        has_files = turn.task in with_files
+        if (refusal := turn.refusal) is not None:
+            cuts.append(Cut(refusal.keeps_chars, has_files))
+            filtered_count = filtered_count + 1 if refusal.keeps_chars == 0 else 0
+            continue
+        # A stopped turn shares the fate of the next, which may have been the first to send its texts.
+        is_stopped = turn.state == "cancelled"
+        is_suspect = filtered_count >= (1 if is_stopped else _FILTERED_IN_A_ROW)
+        cuts.append(Cut(0, has_answers=False) if is_suspect else Cut(None, has_files))
+        if not is_stopped:
+            filtered_count = 0
+    return cuts[::-1]
+
+
+def cut_text(text: str, chars: int | None) -> str:
+    """Return the beginning of a text, and a note about the rest."""
+    if chars is None or len(text) <= chars:
+        return text
+    return f"{text[:chars]} ({len(text) - chars:,} characters are left out.)".lstrip()
+
+
+def _turns_with_files(turns: Sequence[StoredTurn]) -> Iterator[str]:
+    """Yield the turns whose files the model gets: the newest that fit into a request together.
+
+    A turn that has failed or was refused has none, since a file may be the reason. Nor has a stopped turn that such a
+    turn follows.
+    """
+    size_bytes = 0
+    has_failed = False
+    for turn in reversed(turns):
+        tools_files = (files for note in turn.notes_of(ReadNote).values() for files in note.files.values())
+        own_bytes = sum(file.size_bytes for files in (turn.files, *tools_files) for file in files)
+        if turn is not turns[-1]:
+            refusal = turn.refusal
+            if refusal is not None and refusal.keeps_chars is None and not own_bytes:
+                # The refusal may be about an earlier file, as after a change to a model that reads none.
+                return
+            if refusal is not None or turn.state in {"succeeded", "failed"}:
+                has_failed = refusal is not None or turn.state == "failed"
+        if has_failed:
+            continue
+        size_bytes += own_bytes
+        if size_bytes > MAX_FILES_BYTES and turn is not turns[-1]:
+            return
+        yield turn.task

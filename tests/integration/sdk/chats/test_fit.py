@@ -1,0 +1,123 @@
+"""No message, result or refusal fails the later turns, and the start of a history moves rarely."""
+
+import json
+
+from tests.acceptance.model_service import chat as say_text
+from tests.acceptance.model_service import error
+from tests.integration.sdk.agents.helpers import failure_of
+from tests.integration.sdk.chats.agent_loop import answer, chat_with, lines_in, run_loop
+from tests.integration.sdk.chats.shop import say
+from wsaios import Context, RetryAfter
+
+TOO_LONG = error(400, "This model's maximum context length is 4096 tokens")
+FILTERED = error(400, "content_filter")
+
+
+def messages_in(request):
+    return [line.removeprefix("user: ").strip() for line in lines_in(request) if line.startswith("user: ")]
+
+
+def limit_to(service, chars, reply=lambda _: say_text("OK")):
+    service.script = lambda request: TOO_LONG if len(json.dumps(request.body)) > chars else reply(request)
+
+
+async def test_the_start_moves_by_a_quarter_and_each_summary_is_bought_once(scheduler, service):
+    histories = {}
+
+    async def restart_once(context: Context, chat: str):
+        history = await context.history("chat_completions", last=4, summarize_with="chat")
+        if context.task_id not in histories:
+            histories[context.task_id] = history
+            raise RetryAfter(0)
+        assert history == histories[context.task_id]
+        return "OK"
+
+    service.script = lambda _: say_text(f"Summary {len(service.requests)}")
+    scheduler.add_handler("reply", restart_once)
+    chat = scheduler.chat("reply", "T-1")
+    for text in "abcdefg":
+        await say(chat, text)
+    await say(chat, "G", replace=(await chat.turns())[-1])
+
+    texts = [[message["content"] for message in history] for history in histories.values()]
+    assert ["".join(text for text in turn if len(text) == 1) for turn in texts[3:]] == [
+        "abcd",
+        "cde",
+        "cdef",
+        "efg",
+        "efG",
+    ]
+    assert [turn[1] for turn in texts[4:]] == ["Summary 1", "Summary 1", "Summary 2", "Summary 2"]
+    _, prompt = (request.body["messages"][-1]["content"] for request in service.requests)
+    assert [message["content"] for message in json.loads(prompt.splitlines()[0])[1:]] == [
+        "Summary 1",
+        "c",
+        "OK",
+        "d",
+        "OK",
+    ]
+
+
+async def test_a_refused_summary_leaves_the_old_one(scheduler, service):
+    answers = iter([say_text("First")])
+    scheduler.add_model("summarizer", model="tiny")
+    service.script = lambda request: next(answers, FILTERED) if request.body["model"] == "tiny" else say_text("OK")
+    chat = chat_with(scheduler, last=1, summarize_with="summarizer")
+    for text in "abc":
+        await say(chat, text)
+
+    assert lines_in(service.requests[-1])[1:] == ["assistant: First", "user: c"]
+
+
+async def test_a_model_that_refuses_a_long_history_gets_half_of_it_from_then_on(scheduler, service):
+    limit_to(service, 5000)
+    chat = chat_with(scheduler)
+    for text in "abcdef":
+        assert await say(chat, text + " " * 1000) == "OK"
+
+    assert ["".join(messages_in(request)) for request in service.requests[3:]] == ["abcd", "abcde", "cde", "cdef"]
+
+
+async def test_one_long_message_is_cut_and_costs_no_earlier_turn(scheduler, service):
+    limit_to(service, 5000)
+    chat = chat_with(scheduler)
+    await say(chat, "a")
+    await failure_of(await chat.send("x" * 6000))
+    await say(chat, "b")
+
+    assert messages_in(service.requests[-1]) == ["a", "x" * 1000 + " (5,000 characters are left out.)", "b"]
+
+
+async def test_a_long_result_is_cut(scheduler, service):
+    calls = iter([answer(None, ("dump", {"size": 6000}))])
+    limit_to(service, 5000, lambda _: next(calls, say_text("OK")))
+    chat = chat_with(scheduler)
+    await failure_of(await chat.send("a"))
+    await say(chat, "b")
+
+    assert lines_in(service.requests[-1])[2].endswith("x (5,002 characters are left out.)")
+
+
+async def test_a_reworded_history_that_is_too_long_fails_one_turn(scheduler, service):
+    async def as_one_message(messages, run):
+        transcript = " / ".join(message["content"] for message in messages[1:])
+        return await run_loop([messages[0], {"role": "user", "content": transcript}], run)
+
+    limit_to(service, 4500)
+    chat = chat_with(scheduler, loop=as_one_message)
+    for text in "abcd":
+        await say(chat, text * 1000)
+    await failure_of(await chat.send("e" * 1000))
+    await say(chat, "f")
+
+    assert messages_in(service.requests[-1])[0].startswith("ccc")
+
+
+async def test_a_filtered_message_is_left_out_of_later_turns(scheduler, service):
+    service.script = lambda request: FILTERED if "rude" in json.dumps(request.body) else say_text("OK")
+    chat = chat_with(scheduler)
+    await say(chat, "a")
+    await failure_of(await chat.send("rude"))
+    await say(chat, "b")
+
+    assert messages_in(service.requests[-1]) == ["a", "(4 characters are left out.)", "b"]

@@ -1,0 +1,163 @@
+"""What readers and later turns get of a stored turn."""
+
+import json
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from wsaios.engines.invoke.durable.turn.replaced_calls import ReplacedCalls
+from wsaios.kernel.chats.answers import read_answer
+from wsaios.kernel.chats.cuts import cuts_of
+from wsaios.kernel.chats.history import history_of, result_text
+from wsaios.kernel.chats.parts import shown_turn
+from wsaios.kernel.chats.reasoning import with_reasoning
+from wsaios.kernel.chats.stored import AnswerNote, AskedCall, RefusalNote, StoppedText, StoredCall, StoredTurn
+from wsaios.kernel.chats.turns import ChatFile, Text
+
+START = datetime(2027, 1, 1, tzinfo=UTC)
+PHOTO = ChatFile("a.png", "image/png", 10, "0" * 64)
+TOO_LONG = RefusalNote(keeps_chars=1000)
+FILTERED = RefusalNote(keeps_chars=0)
+
+
+def turn(task="a", state="succeeded", files=(), **fields):
+    return StoredTurn(task, "Hi", list(files), START, state=state, **fields)
+
+
+def answers(*texts):
+    """Return the notes of answers with a call each, in reverse order."""
+    notes = [
+        AnswerNote(str(number), f"step{number}", START + timedelta(seconds=number), call_ids=["1"], text=text)
+        for number, text in enumerate(texts)
+    ]
+    return notes[::-1]
+
+
+def texts_of(stored):
+    return [part.text for part in shown_turn(stored).parts if isinstance(part, Text)]
+
+
+@pytest.mark.parametrize(
+    "reply, rest",
+    [
+        ("Three", ["Three"]),
+        ("Two", []),
+        ("One\nTwo\n\nThree", ["Three"]),
+        ("Two\nThree", ["Three"]),
+        ("Two more", ["Two more"]),
+        ("One\nThree", ["One\nThree"]),
+        ({"a": 1}, ['{"a":1}']),
+    ],
+)
+def test_a_reply_does_not_repeat_the_last_texts(reply, rest):
+    assert texts_of(turn(reply=reply, notes=answers("One", "Two"))) == ["One", "Two", *rest]
+
+
+@pytest.mark.parametrize("step, texts", [("step0", ["One"]), ("step1", ["One", "Tw"])])
+def test_a_stopped_turn_ends_with_its_preview_unless_that_is_stored(step, texts):
+    stopped = turn(state="cancelled", notes=answers("One"), stopped_text=StoppedText("", step, "Tw"))
+
+    assert texts_of(stopped) == texts
+    assert history_of([stopped, turn()], "messages")[1]["content"].split("\n\n") == [*texts, "(I was stopped here.)"]
+
+
+def test_a_call_has_the_models_arguments_with_the_approvers_edits():
+    asked = AskedCall("1", "pay", {"sum": 400, "why": "broken"})
+    fields = {"asked_arguments": {"sum": 400, "shop": 7}, "answer": "0", "asked": asked}
+    edited = StoredCall("step", "refund", {"sum": 40, "shop": 7}, "succeeded", **fields)
+    asking = StoredCall("step", "refund", {"sum": 400, "shop": 7}, "asked", answer="0", asked=asked)
+
+    first, second = shown_turn(turn(calls=[edited, asking])).calls
+    assert (first.tool, first.arguments, first.asked_arguments) == (
+        "pay",
+        {"sum": 40, "why": "broken"},
+        asked.arguments,
+    )
+    assert (second.tool, second.arguments) == ("pay", {"sum": 400, "shop": 7})
+    assert first.id != second.id
+
+
+def test_later_turns_read_only_the_last_try_of_a_call():
+    calls = [StoredCall(state, "pay", {}, state, state, id=state, answer="0") for state in ("failed", "succeeded")]
+    history = history_of([turn(calls=calls, notes=answers("")), turn()], "chat_completions")
+
+    assert [message["content"] for message in history if message["role"] == "tool"] == ["succeeded"]
+
+
+def test_a_result_that_no_model_has_read_is_cut():
+    call = StoredCall("step", "dump", {}, "succeeded", "x" * 10_005)
+
+    assert result_text(call) == "x" * 10_000 + " (5 characters are left out.)"
+
+
+@pytest.mark.parametrize(
+    "earlier, chars",
+    [
+        ([("succeeded", None), ("failed", TOO_LONG)], [None, 1000]),
+        ([("cancelled", None), ("failed", TOO_LONG)], [None, 1000]),
+        ([("succeeded", None), ("cancelled", None), ("failed", FILTERED)], [None, 0, 0]),
+        ([("cancelled", None), ("succeeded", None), ("failed", FILTERED)], [None, None, 0]),
+        ([("succeeded", None), *[("failed", FILTERED)] * 2], [None, 0, 0]),
+        ([("succeeded", None), ("succeeded", None), *[("failed", FILTERED)] * 3], [None, 0, 0, 0, 0]),
+    ],
+)
+def test_a_refusal_cuts_the_texts_that_may_have_caused_it(earlier, chars):
+    turns = [turn(state=state, notes=[note] if note else []) for state, note in earlier]
+
+    assert [cut.chars for cut in cuts_of([*turns, turn(notes=[FILTERED])])] == [*chars, None]
+
+
+@pytest.mark.parametrize(
+    "refusal, files, kept",
+    [(RefusalNote(), [PHOTO], True), (RefusalNote(), [], False), (TOO_LONG, [], True), (TOO_LONG, [PHOTO], True)],
+)
+def test_a_refused_turn_loses_its_files_or_else_the_earlier_ones(refusal, files, kept):
+    turns = [turn("a", files=[PHOTO]), turn("b", files=files, notes=[refusal]), turn("c", files=[PHOTO])]
+
+    assert [cut.has_files for cut in cuts_of(turns)] == [kept, False, True]
+
+
+def test_reasoning_items_go_back_before_their_text_and_without_their_ids():
+    thought = {"type": "reasoning", "summary": [{"text": "Hm"}], "encrypted_content": "x"}
+    claudes = {"type": "reasoning", "encrypted_content": "thinking_blocks:x"}
+    text = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Wait"}]}
+    call = {"type": "function_call", "call_id": "1", "name": "pay", "arguments": "{"}
+    output = [thought | {"id": "rs_1"}, claudes, {"type": "reasoning", "id": "rs_2"}, text, call]
+    answer = read_answer(json.dumps({"object": "response", "output": output}).encode())
+
+    assert answer[:3] == ("Wait", "Hm", [AskedCall("1", "pay", "{")])
+    assert with_reasoning([text, call], {"1": answer.native}) == [thought, text, call]
+    assert with_reasoning([text, call], {"1": {"fields": {"reasoning": "Hm"}}}) == [text, call]
+
+
+def test_claudes_thinking_is_readable_but_never_goes_back():
+    message = {"role": "assistant", "reasoning_content": "Hm", "thinking_blocks": [{"signature": "x"}]}
+    answer = read_answer(json.dumps({"choices": [{"message": message}]}).encode())
+
+    assert (answer.reasoning, answer.native) == ("Hm", {})
+
+
+@pytest.mark.parametrize(
+    "result",
+    [
+        '"a tool_call"',
+        '["reasoning"]',
+        '{"reasoning": "a field of a schema"}',
+        '{"role": "assistant", "tool_calls": [1]}',
+        '{"choices": [{"message": null}], "reasoning": 1}',
+        '{"object": "response", "output": [{"type": "reasoning", "summary": [{"text": 1}, null]}]}',
+    ],
+)
+def test_a_result_of_another_form_reads_as_empty(result):
+    assert read_answer(result.encode()) == ("", "", [], {})
+
+
+def test_a_call_without_a_digest_is_compared_by_what_the_model_asked_for():
+    earlier = StoredCall("step", "refund", {"sum": 40}, "succeeded", asked_arguments={"sum": 400})
+    replaced = ReplacedCalls(turn(replaced=[turn(calls=[earlier])]))
+    calls = [("pay", 400), ("refund", 40), ("refund", 400), ("refund", 400)]
+
+    assert [
+        replaced.standing_for(str(number), StoredCall("", tool, {"sum": amount}, "begun", digest="new"))
+        for number, (tool, amount) in enumerate(calls)
+    ] == [None, None, earlier, None]
