@@ -14,7 +14,7 @@ from tests.polling import eventually
 from wsaios import Context, RetryAfter
 from wsaios.clients import durable, step
 from wsaios.kernel.chats.history import UNFINISHED
-from wsaios.kernel.errors import IdempotencyConflict
+from wsaios.kernel.errors import IdempotencyConflict, NotPossible
 from wsaios.kernel.ports.ledger import FactsOf
 from wsaios.scheduler.core.durable.chats import Chats
 from wsaios.scheduler.core.state.chat_messages import INTERRUPTS
@@ -301,8 +301,8 @@ async def test_only_the_last_turn_can_be_replayed(scheduler):
     await approvals_of(last)
     await chat.stop()
 
-    await scheduler.replay(old.id)
-    assert "the chat has gone on since this turn" in str(await failure_of(old))
+    with pytest.raises(NotPossible, match="the chat has gone on since this turn"):
+        await scheduler.replay(old.id)
     await scheduler.replay(last.id)
     (wait,) = await approvals_of(last)
     assert (await chat.turns())[-1].state == "open"

@@ -6,6 +6,8 @@ from tests.integration.server.chats.helpers import send
 from tests.integration.server.dashboard.pages import (
     ENGLISH,
     expect,
+    held_reads,
+    lose_response,
     open_form,
     open_page,
     press,
@@ -244,6 +246,44 @@ def test_a_deleted_batch_is_started_again_without_a_remark(page, key, http, tmp_
     press(page, "Start batch")
     shows_state(page, "succeeded")
     assert page.get_by_role("alert").count() == 0
+
+
+def start_failing(http, kind):
+    """Start work that fails twice, and return its path."""
+    arguments = {"name": unique(), "failures": 2}
+    body = {
+        "tasks": {"handler": "check", "arguments": arguments},
+        "batches": {"handler": "check", "rows": [arguments]},
+        "runs": {"definition": {"name": "checks", "steps": [{"id": "a", "handler": "check", "args": arguments}]}},
+    }[kind]
+    path = f"/{kind}/{ok(http.post(f'/{kind}', json=body), 201)['id']}"
+    finished(http, path)
+    return path
+
+
+@pytest.mark.parametrize(
+    "kind, button, ending",
+    [("runs", "Retry", "/retry"), ("tasks", "Replay", "/replay"), ("batches", "Replay failed rows", "only=failed")],
+)
+def test_a_retry_is_a_new_one_once_the_page_has_seen_the_lost_one_fail(page, key, http, kind, button, ending):
+    open_page(page, key, f"#{start_failing(http, kind)}")
+    lose_response(page, ending)
+    press(page, button)
+    expect(page.locator("main")).to_contain_text("ValueError: another cause")
+    shows_state(page, "failed")
+    press(page, button)
+    shows_state(page, "succeeded")
+
+
+def test_errors_by_cause_follow_a_replay(page, key, http):
+    path = start_failing(http, "batches")
+    open_page(page, key, f"#{path}")
+    causes = page.locator("section", has_text="Errors by cause")
+    expect(causes).to_contain_text("the first cause")
+    with held_reads(page):
+        ok(http.post(f"{path}/replay", json={}))
+        finished(http, path)
+    expect(causes).to_contain_text("another cause")
 
 
 @pytest.mark.parametrize("kind, search", [("tasks", "argument"), ("runs", "input")])

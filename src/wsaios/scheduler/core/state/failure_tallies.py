@@ -1,8 +1,8 @@
 """Count the tasks that fail for good, so that listing them for an operator needs no search of the ledger."""
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -13,6 +13,7 @@ from wsaios.kernel.tasks.task import Flag, Outcome, Shard
 
 _Key = tuple[str, str]
 """A fact's component and key."""
+_DISMISSED_KEPT: Final = 1000
 
 
 class FailureTallies:
@@ -30,6 +31,7 @@ class FailureTallies:
             if component.startswith(FAILED_TASKS)
         )
         self.changed: set[_Key] = set()
+        self._dismissed: deque[int] = deque(maxlen=_DISMISSED_KEPT)
 
     def add(self, outcome: Outcome, shard: Shard) -> None:
         """Count a task that has just ended, if it failed or was lost and nothing else reports that."""
@@ -43,13 +45,25 @@ class FailureTallies:
 
     def remove(self, outcome: Outcome, shard: Shard) -> None:
         """Stop counting a task, if it is counted."""
-        if not outcome.body.flags & Flag.TALLIED:
-            return
-        outcome.body.flags &= ~Flag.TALLIED
+        if outcome.body.flags & Flag.TALLIED:
+            outcome.body.flags &= ~Flag.TALLIED
+            self._uncount(outcome, shard)
+
+    def _uncount(self, outcome: Outcome, shard: Shard) -> None:
         for key in _keys_of(shard):
             if key in self._tallies:
                 self._tallies[key].remove(outcome.id, outcome.ended_us)
                 self.changed.add(key)
+
+    def dismiss(self, outcome: Outcome, shard: Shard) -> None:
+        """Stop counting a task whose stored outcome keeps its flag. Two messages sent at once may both ask for that."""
+        if outcome.body.flags & Flag.TALLIED and outcome.id not in self._dismissed:
+            self._dismissed.append(outcome.id)
+            self._uncount(outcome, shard)
+
+    def counts_any(self, tenant: str) -> bool:
+        """Return whether any task of a tenant may be counted."""
+        return any(component == component_of(tenant) for component, _ in self._tallies)
 
     def facts_to_store(self, now_us: int) -> list[tuple[str, str, Any]]:
         """Return the changed tallies as facts, with the deletion of those that count nothing any more."""

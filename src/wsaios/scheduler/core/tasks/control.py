@@ -27,6 +27,7 @@ from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.tasks.parked import Parked
 from wsaios.kernel.tasks.task import Batch, BatchState, Failure, Flag, Outcome, Task, lane_of
 from wsaios.scheduler.components.executor.ordering.window import ShardWindow
+from wsaios.scheduler.core.state.chat_messages import chats_query, without_earlier_turns
 from wsaios.scheduler.core.state.task_table import TaskTable, wake_key_waiters
 from wsaios.scheduler.core.state.working_set import CALLED_OFF, is_finished
 from wsaios.scheduler.core.tasks.dependencies import Dependencies
@@ -533,7 +534,8 @@ class TaskControl:
         replayed = Replayed(sweep.met, sweep.skipped_lost, sweep.skipped_went_on)
         self._table.reply(sweep.token, replayed if sweep.counts_lost else sweep.met)
 
-    def _query_next_chunk(self, sweep: Sweep) -> None:
+    def _query_next_chunk(self, sweep: Sweep, chats: QueryResult | None = None) -> None:
+        """Ask for the next tasks. `chats` has the chats of the turns among them, once a replay has found any."""
         if not sweep.spans:
             self._end(sweep)
             return
@@ -541,15 +543,17 @@ class TaskControl:
         if sweep.verb == "cancel":
             self._table.ask(LiveAfter(first_id - 1, last_id, _CHUNK), partial(self._apply_chunk, sweep))
         else:
-            self._table.ask(EndedAfter(first_id - 1, last_id, sweep.states, _CHUNK), partial(self._apply_chunk, sweep))
+            self._table.ask(
+                EndedAfter(first_id - 1, last_id, sweep.states, _CHUNK), partial(self._apply_chunk, sweep, chats=chats)
+            )
 
-    def _apply_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
+    def _apply_chunk(self, sweep: Sweep, answer: QueryResult, chats: QueryResult | None = None) -> None:
         if self._sweeps.get(sweep.key) is not sweep:
             return
         if sweep.verb == "cancel":
             self._cancel_chunk(sweep, answer)
         else:
-            self._replay_chunk(sweep, answer)
+            self._replay_chunk(sweep, answer, chats)
 
     def _cancel_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
         for task in self._table.adopt(answer.tasks):
@@ -561,12 +565,15 @@ class TaskControl:
         self.cancel(task, sweep.reason or "cancelled")
         sweep.met += 1
 
-    def _replay_chunk(self, sweep: Sweep, answer: QueryResult) -> None:
+    def _replay_chunk(self, sweep: Sweep, answer: QueryResult, chats: QueryResult | None) -> None:
         if self._load_missing_batches(answer.outcomes) or any(map(self._dependencies.delays_replay, answer.outcomes)):
             # Some cannot be replayed yet. The sweep has not advanced, so this reads the same chunk again.
-            self._query_next_chunk(sweep)
+            self._query_next_chunk(sweep, chats)
             return
-        for outcome in answer.outcomes:
+        if chats is None and (query := chats_query(self._table, answer.outcomes)).keys:
+            self._table.ask(query, partial(self._chats_loaded, sweep))
+            return
+        for outcome in without_earlier_turns(self._table, answer.outcomes, chats):
             is_replayable = _sweep_may_replay(outcome) and not sweep.was_requested_before(outcome.ended_us)
             if not (is_replayable and self._covers(sweep, outcome.shard)) or self._is_deleted(outcome):
                 continue
@@ -579,6 +586,10 @@ class TaskControl:
                 self._note_replay(outcome, sweep.spared_from)
                 sweep.met += 1
         self._advance(sweep, [outcome.id for outcome in answer.outcomes])
+
+    def _chats_loaded(self, sweep: Sweep, chats: QueryResult) -> None:
+        if self._sweeps.get(sweep.key) is sweep:
+            self._query_next_chunk(sweep, chats)
 
     def _advance(self, sweep: Sweep, ids: list[int]) -> None:
         """Move a sweep past the ids of the chunk that it has applied, and query the next one."""
