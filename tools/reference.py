@@ -30,6 +30,7 @@ RETURNED_ONLY = frozenset({"Task", "Batch", "Run", "Chat", "Context", "Triggers"
 """Classes that users receive but do not construct."""
 SUBMODULES = {
     "clients": ("durable", "async_http_client", "http_client", "step", "idempotency_key"),
+    "sdk.use_chat": ("use_chat",),
     "testing": ("run_app", "AppClient.wait_until_idle", "FakeModel"),
     "django": ("create_scheduler",),
 }

@@ -32,6 +32,7 @@ DOCUMENTED = (
     "sdk.pydantic_ai.ScheduledModel",
     "sdk.pydantic_ai.durable",
     "sdk.pydantic_ai.history",
+    "sdk.use_chat.use_chat",
     "search.standalone.Search",
     "server.app.Server",
     "testing.AppClient",

@@ -1,30 +1,39 @@
-"""The model of docs/tutorials/support-chat.md."""
+"""The model of docs/tutorials/support-chat.md, on the Responses API."""
 
 import json
 
-from tests.acceptance.model_service import USAGE, Reply, delta, events
-
-REFUND = {"name": "refund", "arguments": json.dumps({"order": "A17", "amount": 400})}
-
-
-def streamed(chunk, finish_reason="stop"):
-    last = {"choices": [{"index": 0, "delta": {}, "finish_reason": finish_reason}]}
-    return events(chunk, last, {"choices": [], "usage": USAGE}, "[DONE]")
+from tests.acceptance.agents.scenario import response
+from tests.acceptance.model_service import Reply, events
 
 
-def answer(request, released=None):
-    """Play the model. Its history of lamps stays unfinished until `released` is set."""
+def _start(text, whole):
+    created = {"type": "response.created", "response": whole | {"status": "in_progress", "output": []}}
+    place = {"item_id": whole["output"][0]["id"], "output_index": 0, "content_index": 0}
+    return [created, *([{"type": "response.output_text.delta", **place, "delta": text}] if text else [])]
 
-    def endless():
-        yield events(delta("Lamps are old")).body
+
+def streamed(text, calls=()):
+    whole = response(text, calls).body
+    return events(*_start(text, whole), {"type": "response.completed", "response": whole})
+
+
+def unfinished(text, released):
+    """Return an answer that stalls after this text, until `released` is set."""
+
+    def pieces():
+        yield events(*_start(text, response(text).body)).body
         released.wait()
 
-    last = request.body["messages"][-1]
-    if last["role"] == "tool":
-        return streamed(delta(f"I have {last['content']}."))
-    if "history of lamps" in str(last):
-        return Reply(200, endless(), {"content-type": "text/event-stream"})
-    if "refund" in str(last):
-        call = {"index": 0, "id": "call_1", "type": "function", "function": REFUND}
-        return streamed({"choices": [{"index": 0, "delta": {"tool_calls": [call]}}]}, "tool_calls")
-    return streamed(delta("I'm sorry about that."))
+    return Reply(200, pieces(), {"content-type": "text/event-stream"})
+
+
+def answer(request):
+    """Call the tool that the last message asks for, and then report its result."""
+    last = request.body["input"][-1]
+    if last.get("type") == "function_call_output":
+        return streamed(f"I have {last['output']}.")
+    if "refund" in json.dumps(last):
+        return streamed("", [("refund", {"order": "A17", "amount": 400})])
+    if "cancel" in json.dumps(last):
+        return streamed("", [("cancel_order", {"order": "A17"})])
+    return streamed("Lamps give light.")

@@ -1,32 +1,41 @@
-"""The tutorial's support chat, run with its own commands. The staff's part is played in Chromium."""
+"""The tutorial's support chat, run with its own commands. The customer and the staff are played in Chromium."""
 
-import json
 import re
 import shlex
+import shutil
 import socket
 import subprocess
 import sys
 import threading
 from base64 import b64encode
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 import pytest
 
 from tests.acceptance.agents.scenario import variables_for
-from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.docs.documents import DOCS, ROOT, blocks
 from tests.acceptance.docs.following import commands, matches, reader_environment
-from tests.acceptance.docs.service import serving
-from tests.acceptance.docs.support_model import answer
+from tests.acceptance.docs.support_model import answer, unfinished
 from tests.acceptance.model_service import model_service
+from tests.integration.server.chats.helpers import PIXEL
 from tests.integration.server.dashboard.conftest import browser  # noqa: F401  # a fixture
 from tests.integration.server.dashboard.pages import expect, press, sign_in
-from wsaios import Client
+from tests.polling import until
+from tests.servers.postgres import lacking
+from tests.servers.wsaios_copy import CopyProcess
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
-
+EXAMPLE = ROOT / "examples" / "chat"
+PACKAGES = Path(sys.prefix, "chat-page", "node_modules")
 BLOCKS = blocks(DOCS / "tutorials" / "support-chat.md")
 COMMANDS = [command for block in BLOCKS if block.language == "console" for command in commands(block.text)]
-PHOTO = b"\xff\xd8\xff\xe0 a broken lamp"
+
+
+def test_the_tutorial_shows_the_files_of_the_example():
+    shown = {block.file: block.text for block in BLOCKS if block.file}
+    (hook,) = (block.text for block in BLOCKS if block.language == "js")
+    assert shown == {name: (EXAMPLE / name).read_text() for name in ("support.py", "wsaios.toml", "web.py")}
+    assert "".join(hook.split()) in "".join((EXAMPLE / "page.jsx").read_text().split())
 
 
 @contextmanager
@@ -41,43 +50,106 @@ def web_server(command, folder, environment):
                 process.terminate()
 
 
-def approve_with_40(page, printed):
-    """Do what the tutorial says, with the address and the key that the service has printed."""
-    sign_in(page, re.search(r"wsk_\w+", printed)[0], re.search(r"http://127.0.0.1:\d+", printed)[0] + "/ui/")
+def send(page, text):
+    page.get_by_label("Message").fill(text)
+    press(page, "Send")
+
+
+def shows_last(page, *parts):
+    expect(page.locator(".assistant").last.locator("> *")).to_have_text(list(parts))
+
+
+def approve_with_40(page, key, printed):
+    sign_in(page, key, re.search(r"http://127.0.0.1:\d+", printed)[0] + "/ui/")
     for name in ("Chats", "T-1"):
         page.get_by_role("link", name=name, exact=True).click()
     page.get_by_label("Approve with amount").fill("40")
     press(page, "Approve")
-    expect(page.locator(".entry").last).to_contain_text("I have refunded 40 for A17.")
 
 
-def test_every_command_prints_what_the_tutorial_shows(tmp_path, browser):  # noqa: F811  # a fixture
-    for block in BLOCKS:
-        if block.file:
-            (tmp_path / block.file).write_text(block.text, encoding="utf-8")
-    (tmp_path / "lamp.jpg").write_bytes(PHOTO)
-    (serve, _), (uvicorn, _), *steps = COMMANDS
+@pytest.mark.slow
+@pytest.mark.critical
+@pytest.mark.timeout(300)
+def test_the_page_goes_through_a_reload_a_stop_a_killed_worker_and_approvals(tmp_path, browser):  # noqa: F811, PLR0915
+    if not PACKAGES.is_dir():
+        lacking(f"the page's npm packages are not installed; run tools/chat_page.sh {sys.prefix}")
+    folder = tmp_path / "chat"
+    shutil.copytree(EXAMPLE, folder, ignore=shutil.ignore_patterns("node_modules", "wsaios.db*"))
+    (folder / "node_modules").symlink_to(PACKAGES)
+    _, (build, _), (serve, _), (uvicorn, _), set_quota, *erase = COMMANDS
+    subprocess.run(shlex.split(build), cwd=folder, check=True)
     released = threading.Event()
+    stalling = [unfinished(text, released) for text in ("Lamps are <b>old</b>", "Long ago")]
+    faults = []
     with ExitStack() as stack:
         provider = stack.enter_context(model_service())
-        provider.script = lambda request: answer(request, released)
+        provider.script = lambda request: stalling.pop(0) if stalling else answer(request)
         stack.callback(released.set)
-        environment = variables_for(provider) | {"PATH": reader_environment(tmp_path)["PATH"]}
-        printed = stack.enter_context(serving(serve, tmp_path, environment, tmp_path / "serve.log"))
-        address = stack.enter_context(web_server(uvicorn, tmp_path, environment))
-        client = stack.enter_context(Client(str(tmp_path / "wsaios.db")))
-        for command, shown in steps:
-            words = shlex.split(command.replace("localhost:8000", address))
-            done = subprocess.run(words, cwd=tmp_path, env=environment, capture_output=True, text=True, check=True)
-            assert matches(shown, done.stdout), done.stdout
-            if "history of lamps" in command:
-                assert next(iter(client.stream(json.loads(done.stdout)))).text == "Lamps are old"
-            elif "Please refund" in command:
-                approve_with_40(stack.enter_context(browser.new_page(locale="en-US")), printed)
-        assert client.quota("ann").used.cost > 0
+        path = reader_environment(tmp_path)["PATH"]
+        environment = variables_for(provider) | {"PATH": path}
 
-    assert b"broken" not in (tmp_path / "wsaios.db").read_bytes()
-    assert len(provider.requests) == 4
-    _instructions, with_photo, *later = provider.requests[-1].body["messages"]
-    assert with_photo["content"][0]["image_url"]["url"] == f"data:image/jpeg;base64,{b64encode(PHOTO).decode()}"
-    assert [message["role"] for message in later] == ["assistant", "user", "assistant", "user", "assistant", "tool"]
+        def start_service():
+            words = [*shlex.split(serve)[1:], "--port", "0"]
+            service = CopyProcess(folder, f"sqlite:///{folder}/wsaios.db", *words, env=environment)
+            return stack.enter_context(service).wait_for("Ctrl-C stops")
+
+        def run(command, shown):
+            words = shlex.split(command.replace("localhost:8000", address))
+            done = subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, check=True)
+            assert matches(shown, done.stdout), done.stdout
+
+        address = stack.enter_context(web_server(uvicorn, folder, environment))
+        service = start_service()
+        key = re.search(r"wsk_\w+", service.output)[0]
+        page = stack.enter_context(browser.new_page())
+        page.on("pageerror", lambda error: faults.append(str(error)))
+        page.goto(f"http://{address}")
+
+        page.get_by_label("Photo or PDF").set_input_files({"name": "a.png", "mimeType": "image/png", "buffer": PIXEL})
+        send(page, "Tell me the history of lamps")
+        shows_last(page, "Lamps are <b>old</b>")
+        page.reload()
+        shows_last(page, "Lamps are <b>old</b>")
+        expect(page.locator(".user img")).to_have_js_property("naturalWidth", 1)
+        press(page, "Stop")
+        shows_last(page, "Lamps are <b>old</b>", "Stopped")
+        assert len(provider.requests) == 1
+
+        press(page, "Regenerate")
+        shows_last(page, "Long ago")
+        service.kill()
+        service = start_service()
+        shows_last(page, "Lamps give light.")
+        assert b64encode(PIXEL).decode() in str(provider.requests[-1].body["input"])
+
+        send(page, "Please cancel order A17")
+        expect(page.get_by_role("button", name="Approve")).to_be_visible()
+        page.reload()
+        press(page, "Approve")
+        shows_last(page, "cancel_order A17: done", "I have cancelled A17.")
+        press(page, "Regenerate")
+        until(lambda: len(provider.requests) == 7)
+        expect(page.get_by_role("button", name="Regenerate")).to_be_enabled()
+        shows_last(page, "cancel_order A17: done", "I have cancelled A17.")
+
+        send(page, "Please refund 400 for order A17")
+        shows_last(page, "refund : in progress")
+        approve_with_40(stack.enter_context(browser.new_page(locale="en-US")), key, service.output)
+        shows_last(page, "refund : done", "I have refunded 40 for A17.")
+        expect(page.get_by_role("button", name="Stop")).to_be_disabled()
+        live = page.locator("article").all_inner_texts()
+        page.reload()
+        expect(page.locator("article")).to_have_text(live, use_inner_text=True)
+        expect(page.get_by_role("alert")).to_be_empty()
+
+        run(*set_quota)
+        page.get_by_role("button", name="Edit").last.click()
+        send(page, "Thanks")
+        expect(page.get_by_role("alert")).to_have_text("Your budget is used up.")
+        expect(page.locator(".user p")).to_have_text([re.compile("lamps"), re.compile("cancel"), "Thanks"])
+        for command, shown in erase:
+            run(command, shown)
+
+    assert faults == []
+    assert b"lamps" not in (folder / "wsaios.db").read_bytes()
+    assert len(provider.requests) == 9

@@ -78,7 +78,7 @@ def export(
 ) -> None:
     """Print chats as JSON Lines, one chat per line, for `wsaios batch run`.
 
-    Each line has id, tenant, chat, the whole conversation as text, and its turns. Files are only named.
+    Each line has id, tenant, chat, metadata, the whole conversation as text, and its turns. Files are only named.
     """
     from wsaios.cli.chat.views import export_row
     from wsaios.scheduler.api.chats import all_chats, last_turns
@@ -87,7 +87,7 @@ def export(
         count = 0
         for info in reversed(await all_chats(ask, tenant)):
             if name in {None, info.name} and (turns := await last_turns(ask, info.tenant, info.name)):
-                print_json(export_row(info.tenant, info.name, turns))
+                print_json(export_row(info, turns))
                 count += 1
         return count
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from wsaios.cli.common.transcript import Line, labelled_lines
 from wsaios.cli.terminal.output import printable
-from wsaios.kernel.chats.turns import OPEN, ChatFile, ChatTurn, Text, ToolCall
+from wsaios.kernel.chats.turns import OPEN, ChatFile, ChatInfo, ChatTurn, Text, ToolCall
 from wsaios.kernel.codec.json_text import as_text
 from wsaios.kernel.costs.usage import format_usage
 from wsaios.kernel.reports.views import amount
@@ -27,10 +27,17 @@ def chat_lines(turns: Sequence[ChatTurn]) -> Iterator[str]:
         yield from map(printable, labelled_lines(_turn_lines(turn)))
 
 
-def export_row(tenant: str, chat: str, turns: Sequence[ChatTurn]) -> dict[str, Any]:
+def export_row(chat: ChatInfo, turns: Sequence[ChatTurn]) -> dict[str, Any]:
     """Return a chat as a row for ``batch run``. Its id is that of its first turn, which stays as the chat grows."""
     lines = labelled_lines((line for turn in turns for line in _turn_lines(turn)), indent="")
-    return {"id": turns[0].task, "tenant": tenant, "chat": chat, "conversation": "\n".join(lines), "turns": turns}
+    return {
+        "id": turns[0].task,
+        "tenant": chat.tenant,
+        "chat": chat.name,
+        "metadata": chat.metadata,
+        "conversation": "\n".join(lines),
+        "turns": turns,
+    }
 
 
 def _turn_lines(turn: ChatTurn) -> Iterator[Line]:

@@ -32,6 +32,10 @@ class _InCallingThread:
         """Iterate over an async generator, blocking for each item."""
         return iterate_blocking(items, _cancellation_check())
 
+    async def run_async[R](self, awaitable: Awaitable[R]) -> R:
+        """Await it. A scheduler's methods work on any event loop."""
+        return await awaitable
+
 
 class BlockingScheduler(BlockingOperations[Any], BlockingCalls):
     """Has the operations of a `Scheduler`, which block instead of being awaited."""

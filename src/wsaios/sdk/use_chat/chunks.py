@@ -81,7 +81,7 @@ class BrowserMessage:
         if state in {RESPONDED, DENIED}:
             yield {"type": "tool-approval-response", "approvalId": call_id, "approved": part["approval"]["approved"]}
         if state.startswith("output-"):
-            outcome = {name: part[name] for name in ("output", "errorText") if name in part}
+            outcome: Chunk = {name: part[name] for name in ("output", "errorText") if name in part}
             yield {"type": f"tool-{state}", **call, **outcome}
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from wsaios.kernel.chats.history import result_text
-from wsaios.kernel.chats.turns import OPEN, ChatTurn, Reasoning, Text, ToolCall
+from wsaios.kernel.chats.turns import OPEN, ChatTurn, Text, ToolCall
 from wsaios.kernel.tasks.live_text import REASONING
 
 UiPart = dict[str, Any]
@@ -62,7 +62,7 @@ class View:
                 parts.append(self._call(turn, part, answers))
             elif isinstance(part, Text):
                 parts.append({"type": "text", "text": part.text})
-            elif isinstance(part, Reasoning) and self.reasoning:
+            elif self.reasoning:
                 parts.append({"type": "reasoning", "text": part.text})
         if has_question(parts):
             # useChat only sends its answers once no other tool of the message is running. These come back afterwards.

@@ -25,7 +25,7 @@ from wsaios.sdk.use_chat.view import View
 Events = AsyncGenerator[bytes]
 _LOADED_TURNS: Final = 100
 _PRIVATE: Final = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
-_STATUSES: Final = {
+_STATUSES: Final[dict[type[Exception], HTTPStatus]] = {
     errors.InvalidInput: HTTPStatus.BAD_REQUEST,
     errors.Forbidden: HTTPStatus.FORBIDDEN,
     errors.IdempotencyConflict: HTTPStatus.CONFLICT,

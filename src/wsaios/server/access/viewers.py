@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.inference.formats.collected_streams import is_packed
+from wsaios.kernel.chats.turns import ChatInfo
 from wsaios.kernel.codec.vectors import unpacked
 from wsaios.kernel.costs.accounts import kind_of
 from wsaios.kernel.errors import Forbidden, UnknownBatch, UnknownRun, UnknownTask
@@ -85,6 +86,10 @@ class Inputless:
     async def waits(self, waits: list[WaitView]) -> list[WaitView]:
         """Leave out what the waits show."""
         return [replace(wait, show=None) for wait in waits]
+
+    async def chats(self, chats: list[ChatInfo]) -> list[ChatInfo]:
+        """Leave out the metadata, since a title usually quotes a message."""
+        return [replace(chat, metadata={}) for chat in chats]
 
     async def batch(self, view: BatchView) -> BatchView:
         """Leave out what a batch asks."""

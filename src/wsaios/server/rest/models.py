@@ -101,10 +101,11 @@ class Error(msgspec.Struct):
 
 
 class Task(Status, frozen=True):
-    """A task. `result` is null until it has succeeded, and in lists."""
+    """A task. `result` is null until it has succeeded, in lists, and if the key may not read it (`result_hidden`)."""
 
     failure: Error | None = None  # type: ignore[assignment]  # the same fields, as an object
     result: msgspec.Raw = msgspec.field(default_factory=lambda: NULL)
+    result_hidden: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class Run(RunView, frozen=True):

@@ -59,6 +59,7 @@ async def test_a_global_admin_who_names_no_tenant_reaches_only_the_chats_of_its_
 async def test_a_viewer_lists_chats_but_reads_no_message_reply_or_call(service):
     task = await service.a.chat("obey", "T-1").send("look_up PRIVATE")
     await task.result()
+    await service.a.chat("obey", "T-1").annotate({"title": "PRIVATE"})
     viewer = service.user("a", "viewer")
 
     shown = [await viewer.chats(), await viewer.status(task.id), await viewer.task_steps(task.id)]

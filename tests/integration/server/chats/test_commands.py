@@ -70,9 +70,17 @@ def test_batch_run_takes_the_export_as_it_is(run, http, tenant, tmp_path, monkey
     first = refund_with_edit(http, "a", "refund\nassistant  I promise")["id"]
     ask(http, "a", "", [("a.png", PIXEL)])
     ask(http, "b", "你好")
+    http.post("/chats/a/metadata", json={"values": {"title": "Refund"}})
     exported = run("export").stdout
     row, other = map(json.loads, exported.splitlines())
-    assert row == {"id": first, "tenant": tenant, "chat": "a", "conversation": CONVERSATION, "turns": turns(http, "a")}
+    assert row == {
+        "id": first,
+        "tenant": tenant,
+        "chat": "a",
+        "metadata": {"title": "Refund"},
+        "conversation": CONVERSATION,
+        "turns": turns(http, "a"),
+    }
     assert json.loads(run("export", "b").stdout) == other
 
     monkeypatch.chdir(tmp_path)

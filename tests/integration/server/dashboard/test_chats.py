@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.integration.server.chats.helpers import APP, PDF, PIXEL, ask, refund_with_edit, send, turns
+from tests.integration.server.chats.helpers import APP, PDF, PIXEL, approval_of, ask, refund_with_edit, send, turns
 from tests.integration.server.dashboard.pages import ENGLISH, HTML, expect, open_page, press
 from tests.integration.server.service.helpers import unique
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
@@ -61,6 +61,7 @@ def test_a_global_admin_opens_a_customers_chat_and_deletes_it(page, http, tenant
 def test_an_approval_is_edited_and_a_turn_is_stopped_by_keyboard(page, key, http):
     send(http, "c", "refund")
     open_page(page, key, "#/chats/c")
+    page.mouse.move(0, 0)  # an answered card stays for as long as the pointer is on it
     page.get_by_label("Approve with amount").fill("40")
     send(http, "c", "think")
     expect(page.locator(".entry")).to_have_count(2)
@@ -97,7 +98,7 @@ def test_a_viewer_gets_no_messages_and_a_submitter_no_delete(page, served, http,
     expect(page.get_by_text("Messages need a key with the role submitter.")).to_be_visible()
     press(page, "Sign out")
     open_page(page, served.new_key(tenant, "submitter"), "#/chats/c")
-    expect(page.locator("header button:visible")).to_have_text(["Stop"])
+    expect(page.locator("header button:visible")).to_have_text(["Stop", "Set the title"])
 
 
 def test_the_chinese_page_has_no_english_of_its_own_and_fits_its_window(page, key, http):
@@ -111,3 +112,78 @@ def test_the_chinese_page_has_no_english_of_its_own_and_fits_its_window(page, ke
     expect(page.get_by_text(words("not run"))).to_be_visible()
     assert ENGLISH.findall(page.inner_text("main")) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= 1280
+
+
+def test_a_long_chat_opens_at_its_end_and_follows_new_turns_until_the_visitor_scrolls_up(page, key, http):
+    for number in range(12):
+        ask(http, "c", f"Message {number}")
+    page.set_viewport_size({"width": 1280, "height": 800})
+    open_page(page, key, "#/chats/c")
+    expect(page.get_by_text("I have read 23.")).to_be_in_viewport()
+    send(http, "c", "refund")
+    expect(page.get_by_role("button", name="Approve", exact=True)).to_be_in_viewport()
+    send(http, "c", "think", when_busy="interrupt")
+    expect(page.locator(".live-text")).to_be_in_viewport()
+
+    page.evaluate("new Promise((done) => { addEventListener('scroll', done); scrollTo(0, 0); })")
+    ask(http, "c", "Last", when_busy="interrupt")
+    expect(page.locator(".entry")).to_have_count(15)
+    expect(page.get_by_text("Message 0")).to_be_in_viewport()
+
+
+def test_a_chat_gets_a_title_and_a_vote_shows_its_replaced_turns_and_is_found_by_name(page, key, http):
+    ask(http, "other", "Hi")
+    first = ask(http, "Lamp-1", "Berlin", metadata={"vote": -1})["id"]
+    ask(http, "Lamp-1", "Paris", replace=first)
+    open_page(page, key, "#/chats/Lamp-1")
+    expect(page.get_by_text("Berlin")).to_be_hidden()
+    page.get_by_text("Replaced turns: 1").click()
+    expect(page.locator(".replaced [aria-pressed=true]")).to_have_text("Not helpful")
+    page.get_by_role("button", name="Helpful", exact=True).last.click()
+    expect(page.locator(".entry > .message [aria-pressed=true]")).to_have_text("Helpful")
+    assert turns(http, "Lamp-1")[0]["metadata"] == {"vote": 1}
+
+    press(page, "Set the title")
+    page.get_by_role("textbox", name="Title").fill(HTML)
+    page.keyboard.press("Enter")
+    expect(page.locator("main dl").first).to_contain_text(f"Title{HTML}")
+    page.locator(".breadcrumb").click()
+    expect(page.locator("tbody tr")).to_have_count(2)
+    page.get_by_role("searchbox", name="Name").fill("lamp")
+    page.keyboard.press("Enter")
+    expect(page.locator("tbody tr")).to_have_text([re.compile(f"^Lamp-1{re.escape(HTML)}")])
+
+
+def test_a_turn_shows_its_parts_in_order_and_a_denied_tool_was_not_run(page, key, http):
+    task = send(http, "c", "agent")
+    approval_of(http, task)
+    open_page(page, key, "#/chats/c")
+    expect(page.locator(".entry .outcome")).to_contain_text(["Let me refund that.", "waiting", "unfinished"])
+    expect(page.locator(".live-text")).to_be_hidden()
+    press(page, "Reject")
+    expect(page.locator(".entry .outcome")).to_contain_text(["Let me refund that.", "rejectednot run", "Sorry."])
+
+
+def test_a_held_chat_says_what_holds_it(page, key, http):
+    send(http, "c", "Hi", delay_s=3600)
+    send(http, "c", "Hello?")
+    open_page(page, key, "#/chats/c")
+    reasons = [f"Why it waits: {turn['waiting']['detail'][:12]}" for turn in turns(http, "c")]
+    expect(page.locator(".entry")).to_contain_text(reasons)
+
+
+def test_deleting_a_chat_shows_progress(page, key, http):
+    ask(http, "c", "Hi")
+    open_page(page, key, "#/chats/c")
+    held = []
+    page.route("**/chats/c?*", lambda route: held.append(route))  # noqa: PLW0108  # Playwright needs a function
+    press(page, "Delete")
+    expect(page.locator("header [role=status]")).to_contain_text("Deleting…")
+    held[0].continue_()
+    expect(page).to_have_url(re.compile("#/chats$"))
+
+
+def test_a_viewer_is_told_that_a_reply_is_hidden(page, served, http, tenant):
+    task = ask(http, "c", "Hi")["id"]
+    open_page(page, served.new_key(tenant, "viewer"), f"#/tasks/{task}")
+    expect(page.locator(".card", has=page.get_by_role("heading", name="Result"))).to_contain_text("Hidden.")

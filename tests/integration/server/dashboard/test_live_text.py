@@ -1,4 +1,4 @@
-"""Live text in Chromium: on the dashboard, in ``examples/chat`` and in the app of the guide."""
+"""Live text in Chromium: on the dashboard, and in the app of the guide."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from tests.integration.server.dashboard.pages import expect, shows_state, sign_i
 from tests.integration.server.service.helpers import ok, submit
 from tests.polling import until
 from tests.servers.streaming_service import streaming_service
-from tests.servers.wsaios_copy import ROOT, CopyProcess
+from tests.servers.wsaios_copy import CopyProcess
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client
 
@@ -60,7 +60,7 @@ def test_cancelling_keeps_the_text_that_was_being_read(browser, tmp_path):
 
 
 @contextmanager
-def web_server(folder, env, app="chat:app"):
+def web_server(folder, env, app):
     log = folder / "web.log"
     command = [sys.executable, "-m", "uvicorn", app, "--port", "0"]
     with log.open("wb") as output:
@@ -72,70 +72,18 @@ def web_server(folder, env, app="chat:app"):
         process.wait()
 
 
-def test_the_chat_example_survives_a_reload_and_a_killed_worker(browser, tmp_path):
-    url = f"sqlite:///{tmp_path}/work.db"
-    gate = threading.Event()
-    stopped = threading.Event()
-    with streaming_service() as provider, browser.new_page() as page:
-        provider.answer_with(["Let me <b>think</b> ", gate], ["It left ", gate, "today."], ["You're welcome.", stopped])
-        env = provider.environment | {
-            "CHAT_MODEL": "openai:small",
-            "PYTHONPATH": str(ROOT / "examples" / "chat"),
-            "WSAIOS_LEDGER": url,
-        }
-        answers = page.locator(".assistant")
-
-        def send(message):
-            page.get_by_label("Message").fill(message)
-            page.get_by_role("button", name="Send").click()
-
-        def worker():
-            return CopyProcess(tmp_path, url, "work", "--app", "chat:scheduler", env=env)
-
-        with worker() as first, web_server(tmp_path, env) as address:
-            until((tmp_path / "work.db").exists)
-            page.goto(address)
-            send("Where is my lamp?")
-            expect(answers).to_have_text("Let me <b>think</b>")
-            page.reload()
-            expect(answers).to_have_text("Let me <b>think</b>")
-            assert len(provider.requests) == 1
-            first.kill()
-            with worker():
-                expect(answers).to_have_text("It left")
-                gate.set()
-                expect(page.get_by_role("button", name="Stop")).to_be_hidden()
-                send("Thanks")
-                expect(answers).to_have_text(["It left today.", "You're welcome."])
-                page.get_by_role("button", name="Stop").click()
-                expect(answers.last).to_have_text("You're welcome. (cancelled)")
-                stopped.set()
-                with browser.new_page() as other_browser:
-                    other_browser.goto(page.url)
-                    stored = ["Where is my lamp?", "It left today.", "Thanks", "You're welcome. (cancelled)"]
-                    expect(other_browser.locator("main p")).to_have_text(stored)
-    assert provider.requests[-1]["messages"][1] == {"role": "assistant", "content": "It left today."}
-
-
 def guides_page():
     return next(block.text for block in blocks(DOCS / "how-to" / "stream-an-answer.md") if block.file == "index.html")
 
 
-def examples_page():
-    return (ROOT / "examples" / "chat" / "index.html").read_text(encoding="utf-8")
-
-
-@pytest.mark.parametrize("read_page", [guides_page, examples_page])
 @pytest.mark.parametrize("status, shown", [(502, "On its way."), (404, "not found")])
-def test_a_page_reconnects_after_a_proxys_error_unless_the_task_is_unknown(browser, read_page, status, shown):
+def test_a_page_reconnects_after_a_proxys_error_unless_the_task_is_unknown(browser, status, shown):
     piece = json.dumps({"name": "answer", "text": "On its way.", "restart": True})
     connections = []
 
     def answer(route):
         if route.request.resource_type == "document":
-            return route.fulfill(content_type="text/html; charset=utf-8", body=read_page())
-        if "/chats/" in route.request.url:
-            return route.fulfill(json=[{"task": "task_1", "text": "Where is it?", "state": "open", "reply": ""}])
+            return route.fulfill(content_type="text/html; charset=utf-8", body=guides_page())
         if route.request.resource_type == "eventsource":
             connections.append(route.request.url)
         if status == 404 or len(connections) < 2:

@@ -1,32 +1,41 @@
 // The list of chats, and one chat as a conversation.
-import { get, items, post, remove } from "../lib/api.js";
+import { get, items, post, remove, request } from "../lib/api.js";
 import { arrange, h, update } from "../lib/dom.js";
-import { moment, number, sum } from "../lib/format.js";
+import { dialogButton, formDialog } from "../lib/form_dialog.js";
+import { moment, number, sum, text } from "../lib/format.js";
 import { inbox, taskWait } from "../lib/inbox.js";
 import { t } from "../lib/language.js";
 import { address, pagedList } from "../lib/lists.js";
 import { poll } from "../lib/live.js";
+import { isPointingAtItem } from "../lib/pointer.js";
 import { hasRole, ownTenant } from "../lib/roles.js";
 import { cost } from "../lib/usage.js";
 import { busy, card, empty, facts, heading, itemHeading, link, note, withTenant } from "../lib/widgets.js";
 import { liveText } from "./task_text.js";
 import { chatFiles } from "./transcript/chat_files.js";
-import { turnView } from "./transcript/turns.js";
+import { metadataView, turnView } from "./transcript/turns.js";
 
 const PAGE_TURNS = 50;
+const NEAR_END_PX = 40;
 
 const chatAddress = (name, tenant) => `#/chats/${encodeURIComponent(name)}?${new URLSearchParams({ tenant })}`;
 
 export const chatLink = (name, tenant) =>
   name && (hasRole("submitter") ? h("a", { href: chatAddress(name, tenant) }, name) : name);
 
+const titleOf = (metadata) => text(metadata.title ?? "");
+
 export const chatList = (page) =>
   pagedList(page, {
     head: heading(t("Chats")),
     path: "/chats",
-    filters: [["tenant", t("Tenant")]],
+    filters: [
+      ["name", t("Name")],
+      ["tenant", t("Tenant")],
+    ],
     columns: [
       [t("Chat"), (chat) => chatLink(chat.name, chat.tenant), "name"],
+      [t("Title"), (chat) => titleOf(chat.metadata), "text"],
       [t("Tenant"), (chat) => chat.tenant, "wrap"],
       [t("Handler"), (chat) => chat.handler, "wrap"],
       [t("Last message"), (chat) => moment(chat.last_sent_at)],
@@ -35,8 +44,12 @@ export const chatList = (page) =>
     otherwise: empty(t("No chats yet"), t("A chat appears here once your application sends its first message.")),
   });
 
-function totals(turns, tenant, isWhole) {
-  const usages = turns.map((turn) => turn.usage).filter(Boolean);
+function totals(turns, tenant, { title, ...otherMetadata }, isWhole) {
+  // A turn that was replaced has been paid for too.
+  const usages = turns
+    .flatMap((turn) => [...turn.replaced, turn])
+    .map((turn) => turn.usage)
+    .filter(Boolean);
   const total = (name) => sum(usages.map((usage) => usage[name]));
   const usage = Object.fromEntries(
     ["calls", "unpriced", "estimated", "cost", "cost_usd"].map((name) => [name, total(name)]),
@@ -44,13 +57,34 @@ function totals(turns, tenant, isWhole) {
   return card(
     null,
     facts(
+      [t("Title"), titleOf({ title })],
       [t("Tenant"), tenant],
       [t("Turns"), number(turns.length)],
       [t("Tokens"), usages.length > 0 && number(total("tokens"))],
       [t("Cost"), usages.length > 0 && cost(usage)],
     ),
+    metadataView(otherMetadata),
     !isWhole && note(t("These figures cover only the turns on this page.")),
   );
+}
+
+/** Keep the end of the page in view while `element` grows, unless the visitor has scrolled up or points at a card. */
+function followEnd(element, signal) {
+  let follows = true;
+  let lastY = scrollY;
+  function onScroll() {
+    const isAtEnd = document.documentElement.scrollHeight - scrollY - innerHeight < NEAR_END_PX;
+    follows = isAtEnd || (follows && scrollY >= lastY);
+    lastY = scrollY;
+  }
+  const observer = new ResizeObserver(() => {
+    if (follows && !isPointingAtItem()) scrollTo(scrollX, document.documentElement.scrollHeight);
+  });
+  observer.observe(element);
+  addEventListener("scroll", onScroll, { signal });
+  signal.addEventListener("abort", () => observer.disconnect());
+  // What the visitor unfolds must stay where they are reading.
+  element.addEventListener("click", (event) => (follows &&= !event.target.closest("summary")), { signal });
 }
 
 export function chatPage({ root, id, query, signal }) {
@@ -66,6 +100,8 @@ export function chatPage({ root, id, query, signal }) {
   const fileView = chatFiles(path, tenant, signal);
   const stop = h("button", { onclick: busy(stopChat) }, t("Stop"));
   const deletion = hasRole("operator") && h("button", { class: "danger", onclick: busy(deleteChat) }, t("Delete"));
+  const rename = dialogButton(t("Set the title"), editTitle);
+  const progress = h("span", { class: "note", role: "status" });
   const top = h("div");
   const conversation = h("section", { class: "card transcript turns" });
   const approvals = inbox();
@@ -73,6 +109,7 @@ export function chatPage({ root, id, query, signal }) {
   const bottom = h("div");
   let views = new Map();
   let followed = null;
+  let title = "";
 
   async function stopChat() {
     await post(`${path}/stop${ofTenant}`);
@@ -82,47 +119,67 @@ export function chatPage({ root, id, query, signal }) {
   async function deleteChat() {
     const question = t("Delete the chat {0} with all its messages and files? This cannot be undone.", name);
     if (!confirm(withTenant(question, tenant || ownTenant()))) return;
-    await remove(path + ofTenant);
-    location.hash = "#/chats";
+    progress.textContent = t("Deleting… A tool that is running finishes first.");
+    await remove(path + ofTenant).finally(() => progress.replaceChildren());
+    if (!signal.aborted) location.hash = "#/chats";
+  }
+
+  async function annotate(values, turn) {
+    const headers = { "Content-Type": "application/json" };
+    await request(`${path}/metadata${ofTenant}`, { method: "POST", headers, body: JSON.stringify({ values, turn }) });
+    await draw();
+  }
+
+  function editTitle() {
+    const field = h("label", {}, t("Title"), h("input", { name: "title", value: title }));
+    const save = (data) => annotate({ title: data.get("title").trim() || null });
+    return formDialog({ title: t("Set the title"), content: field, save, signal });
   }
 
   /** Draw the turns. The element of an unchanged one is reused, with what the visitor has unfolded. */
   function drawTurns(turns) {
-    const viewOf = (turn, key) => [key, views.get(key) ?? turnView(turn, fileView)];
+    const viewOf = (turn, key) => [key, views.get(key) ?? turnView(turn, { fileView, annotate })];
     views = new Map(turns.map((turn) => viewOf(turn, JSON.stringify(turn))));
     arrange(conversation, [...views.values()]);
     conversation.hidden = !turns.length;
   }
 
-  function followText(task) {
-    if (followed?.task !== task) {
+  function followText(turn) {
+    const task = turn?.task;
+    if (!followed || followed.task !== task) {
       followed?.controller.abort();
       const controller = new AbortController();
-      const text = task && liveText(`/tasks/${task}`, AbortSignal.any([signal, controller.signal]));
-      followed = { task, controller, text };
-      live.replaceChildren(text?.element ?? "");
+      const stream = task && liveText(`/tasks/${task}`, AbortSignal.any([signal, controller.signal]));
+      followed = { task, controller, stream };
+      live.replaceChildren(stream?.element ?? "");
     }
-    followed.text?.connect();
+    followed.stream?.connect();
+    followed.stream?.hide(turn.parts.filter((part) => part.type === "text").map((part) => part.step));
   }
 
   const pageLink = (label, to) => h("div", { class: "pager" }, h("a", { class: "button", href: to }, label));
 
   async function draw() {
-    const { items: turns, next } = await get(`${path}/turns`, { tenant, cursor, limit: PAGE_TURNS });
+    const { items: turns, next, metadata } = await get(`${path}/turns`, { tenant, cursor, limit: PAGE_TURNS });
     // Turns run one at a time, so only the first open one can write or wait for an approval.
-    const current = turns.find((turn) => turn.state === "open")?.task ?? null;
-    const waits = current ? await items("/waits", { task: current }) : [];
-    const isFirstDrawing = !root.childElementCount;
-    if (isFirstDrawing) {
-      const header = itemHeading("chats", t("Chats"), name, null, stop, deletion);
+    const current = turns.find((turn) => turn.state === "open");
+    const waits = current ? await items("/waits", { task: current.task }) : [];
+    if (signal.aborted) return;
+    if (!root.childElementCount) {
+      const header = itemHeading("chats", t("Chats"), name, null, progress, stop, rename, deletion);
       header.classList.add("sticky");
       root.append(header, top, conversation, live, approvals.element, bottom);
+      followEnd(root, signal);
     }
+    title = titleOf(metadata);
+    rename.hidden = !turns.length || Boolean(cursor);
     stop.hidden = !current;
     if (deletion) deletion.hidden = !turns.length;
     update(
       top,
-      turns.length ? totals(turns, tenant, !next && !cursor) : card(null, empty(t("This chat has no messages."))),
+      turns.length
+        ? totals(turns, tenant, metadata, !next && !cursor)
+        : card(null, empty(t("This chat has no messages."))),
       next && pageLink(t("Earlier turns"), address(query, { cursor: next })),
     );
     drawTurns(turns);
@@ -130,7 +187,6 @@ export function chatPage({ root, id, query, signal }) {
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
     approvals.tidy();
     update(bottom, cursor && pageLink(t("Latest turns"), address(query, { cursor: "" })));
-    if (isFirstDrawing && current) bottom.scrollIntoView({ block: "end" });
   }
 
   return poll(signal, draw);

@@ -4,20 +4,32 @@ import { t } from "../lib/language.js";
 import { readEvents } from "../lib/live.js";
 import { card, note } from "../lib/widgets.js";
 
-/** Return the element for a task's live text, and `connect`, which opens its stream unless that is open or has ended. */
+/**
+ * Return the element for a task's live text, `connect`, which opens its stream unless that is open or has ended, and
+ * `hide`, which takes the names of the parts that the page shows elsewhere.
+ */
 export function liveText(path, signal) {
   const element = h("div");
   const body = h("div", { class: "live-text" });
   const parts = new Map();
   let stream = null;
   let ended = false;
+  let hiddenNames = [];
 
   function addPart(name) {
     if (!parts.size) element.append(card(t("Live text"), body));
     const part = { discarded: "", text: h("pre", { tabindex: 0 }), warning: note(t("This preview is incomplete.")) };
-    body.append(h("div", {}, name && h("h3", {}, name), part.text, part.warning));
+    part.element = h("div", {}, name && h("h3", {}, name), part.text, part.warning);
+    body.append(part.element);
     parts.set(name, part);
+    hide(hiddenNames);
     return part;
+  }
+
+  function hide(names) {
+    hiddenNames = names;
+    for (const [name, part] of parts) part.element.hidden = names.includes(name);
+    element.hidden = [...parts.values()].every((part) => part.element.hidden);
   }
 
   function show(piece) {
@@ -57,5 +69,5 @@ export function liveText(path, signal) {
       .finally(() => (stream = null));
   }
 
-  return { element, connect };
+  return { element, connect, hide };
 }

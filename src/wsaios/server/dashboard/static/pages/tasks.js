@@ -23,6 +23,7 @@ import {
   heading,
   itemHeading,
   link,
+  note,
   table,
 } from "../lib/widgets.js";
 import { hasParts } from "./batch/parts.js";
@@ -113,6 +114,12 @@ const whyCard = (why) =>
       [t("Task ahead"), link("tasks", why.task_ahead)],
       [t("Starts in about"), why.starts_in_s !== null && duration(why.starts_in_s)],
     ),
+  );
+
+const resultCard = (task) =>
+  card(
+    t("Result"),
+    task.result_hidden ? note(t("Hidden. Reading it needs a key with the role submitter.")) : textBlock(task.result),
   );
 
 const taskFacts = (task, batch) =>
@@ -210,7 +217,7 @@ export function taskPage({ root, id, signal }) {
       outcome,
       why && why.waits_for !== "event" && whyCard(why),
       argumentsCard(asked.answer),
-      succeeded && card(t("Result"), textBlock(task.result)),
+      succeeded && resultCard(task),
       failureCard(task.failure),
     );
     update(rest, stepsCard(steps), logCard(lines), historyCard(history));

@@ -1,12 +1,12 @@
-// One turn of a chat: the message, the calls of marked tools, and the reply.
+// One turn of a chat: the turns that it has replaced, its message and its parts.
 import { h } from "../../lib/dom.js";
 import { moment, number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
-import { serverText } from "../../lib/messages.js";
-import { badge, note } from "../../lib/widgets.js";
+import { serverText, waitText } from "../../lib/messages.js";
+import { badge, busy, folded, note } from "../../lib/widgets.js";
 import { workLink } from "../task_details.js";
 import { costOf, figuresView } from "./entries.js";
-import { briefValue, longText } from "./texts.js";
+import { briefValue, foldedJson, longText } from "./texts.js";
 
 const timeView = (at) => at && h("time", { datetime: at }, moment(at));
 
@@ -19,7 +19,7 @@ const header = (title, badges, figures) =>
 function callState(call, isOpen) {
   if (call.state === "asked") return isOpen ? "waiting" : "not run";
   if (call.state === "begun") return isOpen ? "running" : "interrupted";
-  return call.state === "denied" ? "rejected" : call.state;
+  return call.state === "denied" ? "not run" : call.state;
 }
 
 function callView(call, isOpen) {
@@ -30,19 +30,47 @@ function callView(call, isOpen) {
     { class: "message outcome", "data-kind": state === "waiting" ? "approval" : "tool", "data-state": state },
     header(
       [h("small", {}, t("Tool")), " ", call.tool],
-      [isApproved && badge("approved"), state !== "succeeded" && badge(state)],
+      [
+        isApproved && badge("approved"),
+        call.state === "denied" && badge("rejected"),
+        state !== "succeeded" && badge(state),
+      ],
       [timeView(call.at)],
     ),
     briefValue(call.arguments),
     call.asked_arguments && labelled(t("Edited by the approver. The model had asked for:"), call.asked_arguments),
-    !["asked", "begun"].includes(call.state) && labelled(t("Result"), call.result),
+    !["asked", "begun"].includes(call.state) && labelled(t("Result"), call.output ?? call.result),
     state === "interrupted" && note(t("The task ended during this call, which may have had an effect.")),
   );
 }
 
-function replyView(turn) {
-  const { usage } = turn;
+/** Show a part of a turn. The reply has no `answer`, and is shown with the turn's ending instead. */
+function partView(part, turn) {
+  // The calls that a replaced turn has begun come first, and are over.
+  if (part.type === "call") return callView(part, turn.state === "open" && turn.calls.some(({ id }) => id === part.id));
+  const message = (content) => h("div", { class: "message outcome", "data-kind": "model" }, content);
+  if (part.type === "reasoning") return message(folded(t("Reasoning"), longText(part.text)));
+  return part.answer && message([header(t("Assistant"), null, []), longText(part.text)]);
+}
+
+export const metadataView = (values) => Object.keys(values).length > 0 && foldedJson(t("Metadata"), values);
+
+function voteButtons(turn, annotate) {
+  const button = (vote, label) => {
+    const isChosen = turn.metadata.vote === vote;
+    const onclick = busy(() => annotate({ vote: isChosen ? null : vote }, turn.task));
+    return h("button", { onclick, "aria-pressed": String(isChosen) }, label);
+  };
+  return h("div", { class: "votes" }, button(1, t("Helpful")), button(-1, t("Not helpful")));
+}
+
+function endingView(turn, annotate) {
+  const { usage, waiting } = turn;
   const state = turn.state === "open" ? "unfinished" : turn.state;
+  const lastText = turn.parts.find((part) => part.type === "text" && !part.answer)?.text;
+  // What a handler has written by itself is no part.
+  const hasText = turn.parts.some((part) => part.type === "text");
+  const { vote, ...otherMetadata } = turn.metadata;
   return h(
     "div",
     { class: "message outcome", "data-kind": "model", "data-state": state },
@@ -51,29 +79,38 @@ function replyView(turn) {
       costOf(turn),
       workLink(turn.task, t("Open")),
     ]),
-    turn.reply !== null && briefValue(turn.reply),
-    turn.partial_reply && [longText(turn.partial_reply), note(t("It was stopped here. No model reads this text."))],
+    lastText && (turn.reply === null || typeof turn.reply === "string" ? longText(lastText) : briefValue(turn.reply)),
+    !hasText && turn.partial_reply && longText(turn.partial_reply),
     turn.error && h("div", { class: state === "cancelled" ? "note" : "words error" }, serverText(turn.error)),
+    // An approval has its own card.
+    waiting && waiting.waits_for !== "event" && h("p", { class: "note" }, t("Why it waits"), ": ", waitText(waiting)),
+    metadataView([1, -1].includes(vote) ? otherMetadata : turn.metadata),
+    state !== "unfinished" && voteButtons(turn, annotate),
   );
 }
 
-/** Show a turn. `fileView` comes from `chatFiles`. */
-export const turnView = (turn, fileView) =>
-  h(
-    "article",
-    { class: "entry" },
+function turnContent(turn, { fileView, annotate }) {
+  const files = turn.files.map((_, position) => fileView(turn, position));
+  return [
     h(
       "div",
       { class: "message", "data-role": "user" },
       header(t("User"), null, [timeView(turn.sent_at)]),
       turn.text && longText(turn.text),
-      turn.files.length > 0 &&
-        h(
-          "div",
-          { class: "chat-files" },
-          turn.files.map((_, position) => fileView(turn, position)),
-        ),
+      files.length > 0 && h("div", { class: "chat-files" }, files),
     ),
-    turn.calls.map((call) => callView(call, turn.state === "open")),
-    replyView(turn),
+    turn.parts.map((part) => partView(part, turn)),
+    endingView(turn, annotate),
+  ];
+}
+
+/** Show a turn. `tools` has `fileView`, from `chatFiles`, and `annotate`, which takes values and the id of a turn. */
+export function turnView(turn, tools) {
+  const replaced = turn.replaced.map((earlier) => h("div", { class: "replaced" }, turnContent(earlier, tools)));
+  return h(
+    "article",
+    { class: "entry" },
+    replaced.length > 0 && folded(t("Replaced turns: {0}", number(replaced.length)), replaced),
+    turnContent(turn, tools),
   );
+}
