@@ -12,6 +12,8 @@ BEGIN: Final = "begin-"
 CHANGED_CONTEXT: Final = " changed its context"
 RETURNED_OBJECT: Final = " returned an object"
 """This and `CHANGED_CONTEXT` end the names of the steps that record why a tool's result is not enough for a restart."""
+NOT_RUN: Final = " was not run"
+"""Ends the name of the step which records that an approved tool was denied, because it doesn't take the edits."""
 CANCELLED: Final = " (cancelled)"
 """Ends the name of the record which says that the function cancelled a step, and continued without its result."""
 UNDO: Final = " (undo)"
@@ -42,7 +44,7 @@ _REPEAT: Final = r"(?:#\d+)?"
 _FORMS: Final[tuple[tuple[str, Purpose], ...]] = (
     (f"{BEGIN}{_CALL}", "tool_start"),
     (f"{APPROVE}{_CALL}", "tool_approval"),
-    (f"{_CALL}(?:{CHANGED_CONTEXT}|{RETURNED_OBJECT})", "marker"),
+    (f"{_CALL}(?:{CHANGED_CONTEXT}|{RETURNED_OBJECT}|{NOT_RUN})", "marker"),
     (rf"(?P<label>.+)(?:@[0-9a-f]+|:request)\.\d+(?:{re.escape(ABANDONED)}|{TAKEN_UP})", "marker"),
     (_CALL, "tool"),
     (r"(?P<label>(?P<conversation>[\w.~-]+):request)\.\d+", "request"),

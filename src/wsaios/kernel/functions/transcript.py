@@ -23,7 +23,8 @@ class TranscriptStep(TaskStep, frozen=True, kw_only=True):
     """One entry of a transcript: a `TaskStep`, with what a model was asked and what it answered.
 
     Its `kind` can also be ``model``, ``tool`` or ``approval``. A tool that has begun and has no result is ``running``,
-    or ``interrupted`` once its task has ended. Messages have OpenTelemetry's form, ``{"role": …, "parts": […]}``.
+    or ``interrupted`` once its task has ended. It is ``not run`` if it didn't take the approver's edits.
+    Messages have OpenTelemetry's form, ``{"role": …, "parts": […]}``.
 
     Attributes:
         id: Unique in the task. It is the `name`, except in the earlier handlers of a task with `then`.

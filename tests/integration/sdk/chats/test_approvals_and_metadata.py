@@ -1,13 +1,16 @@
 """`Chat.approve`, `Chat.annotate`, and what a turn does when it can't go on."""
 
 import asyncio
+from typing import Annotated
 
+import msgspec
 import pytest
 
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import say
 from tests.polling import TIMEOUT_S, eventually
 from wsaios import Client, Context, Limit, ModelOutput, Rate, Scheduler, errors
+from wsaios.clients import durable, step
 from wsaios.kernel.chats.metadata import MAX_METADATA_BYTES
 
 
@@ -46,6 +49,25 @@ async def test_only_a_call_that_waits_can_be_approved(scheduler):
     await task.cancel()
     with pytest.raises(errors.NotPossible, match="no longer waiting"):
         await chat.approve(call)
+
+
+async def test_a_tool_that_does_not_take_its_edit_was_not_run(scheduler):
+    @step(approval=True, editable=["order"])
+    async def cancel(order: Annotated[str, msgspec.Meta(pattern="^A")]) -> str:
+        return "cancelled"
+
+    async def cancel_order(context: Context, chat: str) -> str:
+        with durable(context, conversation=chat):
+            return await cancel("A17")
+
+    scheduler.add_handler("cancel_order", cancel_order)
+    chat = scheduler.chat("cancel_order", "T-1")
+    task, call = await asked_call(chat, "Cancel it")
+    await chat.approve(call, {"approved": True, "arguments": {"order": "B17"}})
+
+    assert "was not run" in await task.result(TIMEOUT_S)
+    entries = await task.transcript()
+    assert [(entry.kind, entry.state) for entry in entries] == [("approval", "succeeded"), ("tool", "not run")]
 
 
 async def test_the_blocking_client_approves_and_annotates(scheduler, tmp_path):

@@ -30,7 +30,9 @@ def entry_of(listed: Listed, view: TaskStep, *, finished: bool) -> TranscriptSte
         conversation_name=listed.name.conversation,
     )
     if tool := listed.name.tool:
-        if listed.step.state == "waiting":
+        if listed.was_not_run:
+            entry = replace(entry, state="not run")
+        elif listed.step.state == "waiting":
             entry = replace(entry, state="interrupted" if finished else "running")
         result = _returned_by_tool(entry.result) if listed.name.purpose == "agent_tool" else entry.result
         return replace(entry, kind="tool", tool=tool, result=result)

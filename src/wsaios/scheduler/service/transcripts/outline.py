@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.kernel.functions.durable import StepRecord, approves, decode_step
-from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CANCELLED, StepName, read_step_name
+from wsaios.kernel.functions.step_names import APPROVE, BEGIN, CANCELLED, NOT_RUN, StepName, read_step_name
 from wsaios.kernel.storage.record import Record
 
 
@@ -18,6 +18,7 @@ class Listed(NamedTuple):
     key: str
     step: StepRecord
     name: StepName
+    was_not_run: bool = False
 
     @property
     def position(self) -> tuple[int, str]:
@@ -65,7 +66,7 @@ def _unfinished_tool(key: str, start: StepRecord, name: StepName, keys: Containe
         return []
     # The extra microsecond puts it after an approval that was answered at once.
     waiting = StepRecord(tool_step, "step", started_us=start.ended_us + 1)
-    return [_listed(tool_key, waiting, name._replace(purpose="tool"))]
+    return [_listed(tool_key, waiting, name._replace(purpose="tool"))._replace(was_not_run=tool_key + NOT_RUN in keys)]
 
 
 def _is_bookkeeping(step: StepRecord, name: StepName, *, has_child: bool) -> bool:

@@ -5,7 +5,7 @@ import { number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { busy } from "../../lib/widgets.js";
 
-/** Return a function that shows the file at a position in a turn. Each picture is loaded once, when it comes into view. */
+/** Return a function that shows a file of a turn's message or calls. Each picture is loaded once, when it comes into view. */
 export function chatFiles(chatPath, tenant, signal) {
   const addresses = new Map();
 
@@ -31,8 +31,9 @@ export function chatFiles(chatPath, tenant, signal) {
     return image;
   }
 
-  return (turn, position) => {
-    const file = turn.files[position];
+  return (turn, file) => {
+    const allFiles = [...turn.files, ...turn.calls.flatMap((call) => call.files)];
+    const position = allFiles.findIndex(({ sha256, name }) => sha256 === file.sha256 && name === file.name);
     const path = `${chatPath}/turns/${turn.task}/files/${position}`;
     const onclick = busy(() => download(path, { tenant }, file.name));
     return h(

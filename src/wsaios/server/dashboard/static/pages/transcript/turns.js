@@ -22,7 +22,9 @@ function callState(call, isOpen) {
   return call.state === "denied" ? "not run" : call.state;
 }
 
-function callView(call, isOpen) {
+const filesView = (files) => files.length > 0 && h("div", { class: "chat-files" }, files);
+
+function callView(call, isOpen, files) {
   const state = callState(call, isOpen);
   const isApproved = call.needs_approval && !["asked", "denied"].includes(call.state);
   return h(
@@ -40,14 +42,19 @@ function callView(call, isOpen) {
     briefValue(call.arguments),
     call.asked_arguments && labelled(t("Edited by the approver. The model had asked for:"), call.asked_arguments),
     !["asked", "begun"].includes(call.state) && labelled(t("Result"), call.output ?? call.result),
+    filesView(files),
     state === "interrupted" && note(t("The task ended during this call, which may have had an effect.")),
   );
 }
 
 /** Show a part of a turn. The reply has no `answer`, and is shown with the turn's ending instead. */
-function partView(part, turn) {
-  // The calls that a replaced turn has begun come first, and are over.
-  if (part.type === "call") return callView(part, turn.state === "open" && turn.calls.some(({ id }) => id === part.id));
+function partView(part, turn, fileView) {
+  if (part.type === "call") {
+    // The calls that a replaced turn has begun come first. They are over, and their files are shown with that turn.
+    const isOwn = turn.calls.some(({ id }) => id === part.id);
+    const files = isOwn ? part.files.map((file) => fileView(turn, file)) : [];
+    return callView(part, isOwn && turn.state === "open", files);
+  }
   const message = (content) => h("div", { class: "message outcome", "data-kind": "model" }, content);
   if (part.type === "reasoning") return message(folded(t("Reasoning"), longText(part.text)));
   return part.answer && message([header(t("Assistant"), null, []), longText(part.text)]);
@@ -90,16 +97,15 @@ function endingView(turn, annotate) {
 }
 
 function turnContent(turn, { fileView, annotate }) {
-  const files = turn.files.map((_, position) => fileView(turn, position));
   return [
     h(
       "div",
       { class: "message", "data-role": "user" },
       header(t("User"), null, [timeView(turn.sent_at)]),
       turn.text && longText(turn.text),
-      files.length > 0 && h("div", { class: "chat-files" }, files),
+      filesView(turn.files.map((file) => fileView(turn, file))),
     ),
-    turn.parts.map((part) => partView(part, turn)),
+    turn.parts.map((part) => partView(part, turn, fileView)),
     endingView(turn, annotate),
   ];
 }
