@@ -13,7 +13,7 @@ from tests.simulation.callbacks import URL
 from tests.simulation.red import Check, require
 from tests.simulation.world import World
 from wsaios.definitions.workflow.plan import WorkflowPlan
-from wsaios.kernel.errors import NotPossible, UnknownRun
+from wsaios.kernel.errors import InvalidInput, NotPossible, UnknownRun
 from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.events import Act, Effects, Emit, Scope, Signal, StartRun, Verb
 from wsaios.kernel.ports.ledger import Commit, StepsOf
@@ -246,7 +246,8 @@ class Flows:
 
     def _signal(self, run: int, number: int, *, again: bool) -> None:
         def told(value: object, error: Exception | None) -> None:
-            expected = isinstance(value, int) if error is None else isinstance(error, NotPossible | UnknownRun)
+            refusals = NotPossible | UnknownRun | InvalidInput  # the last if several steps wait for it alike
+            expected = isinstance(value, int) if error is None else isinstance(error, refusals)
             require(expected, Check.ANSWERED, "an event: {!r} {!r}", value, error)
             self.met["an event that is taken"] += error is None and bool(value)
             if run and value == 0 and not again:
