@@ -1,10 +1,9 @@
-"""The peak memory and CPU time of the README's workflow, relative to another checkout that runs at the same time.
+"""The peak memory and CPU time of the workflow report.yaml, relative to another checkout that runs at the same time.
 
 Run it with ``python -m benchmarks.batches.workflow_memory OTHER/src``.
 """
 
 import os
-import re
 import subprocess
 import sys
 import tempfile
@@ -52,7 +51,7 @@ class Usage(NamedTuple):
 def measure(url: str, source: Path) -> dict[str, Usage]:
     """Run each command on the package in the folder `source`."""
     variables = os.environ | {"PYTHONPATH": str(source), "OPENAI_BASE_URL": url, "OPENAI_API_KEY": "none"}
-    (definition,) = re.findall(r"(?s)file=report.yaml\n(.*?)```", (ROOT / "README.md").read_text("utf-8"))
+    definition = Path(__file__).with_name("report.yaml").read_text("utf-8")
 
     def usage_of(*words: str) -> Usage:
         quiet = subprocess.DEVNULL
