@@ -32,6 +32,8 @@ RECOGNISED: Final = "$ocr"
 """The reserved column that marks a row with text from OCR."""
 FILE_DIGEST: Final = "$file"
 """The reserved column with the digest of a folder's file, of which a function may get only the path."""
+FORMATS: Final = "$formats"
+"""The reserved column with the `Row.formats` of a workbook's row."""
 SHOWN: Final = "$shown"
 """The reserved column with the texts that later stages' prompts get in place of some columns, such as ``7.5%``.
 
@@ -39,7 +41,7 @@ A workflow's run has the texts of all its rows in an input of this name.
 """
 UNREADABLE: Final = "unreadable_row"
 """The code of the error with which an `unreadable_row` fails."""
-_RESERVED: Final = frozenset({ARGUMENTS, FILE_DIGEST, PARTIAL, RECOGNISED, SHOWN})
+_RESERVED: Final = frozenset({ARGUMENTS, FILE_DIGEST, FORMATS, PARTIAL, RECOGNISED, SHOWN})
 _MODEL_ARGUMENTS: Final = frozenset({*GENERATION_ARGUMENTS, "url", "body"})
 _REFUSED_FOR_WHOLE_REQUESTS: Final = asking_except("prompt", "multi_label")
 """A row with its own arguments does not use the template, and `multi_label` does nothing without labels."""

@@ -5,8 +5,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from wsaios.batches.plan.calling.callee import PROMPT_OPTIONS
 from wsaios.batches.plan.calling.on_workers import refuse_untyped
 from wsaios.batches.plan.options.request import BatchRequest
@@ -39,7 +37,7 @@ from wsaios.server.rest.batch_models import FilePreview, UploadForm
 from wsaios.server.rest.spelling import field_spelling
 from wsaios.server.uploaded_file import UploadedFile
 from wsaios.tables.formats.mapping import row_id
-from wsaios.tables.output.input_style import STYLE_KEY, style_of
+from wsaios.tables.output.input_style import note_assumed_comma
 from wsaios.tables.source import InputTable
 
 MAX_ID_LENGTH: Final = 256
@@ -74,12 +72,11 @@ class UploadPlan:
         self.id_column = plan.request.id_column
         self.count = plan.checked.rows
         self.notes = _spelled(notes)
-        self._style = style_of(plan.table)
         self.definition = definition_options(plan.intake, plan.request.then)
         # A row that fails without a call can only be stored with its columns.
         stores = bool(plan.table.findings.failed_rows) or plan.request.store_columns
         if stores is None and not self.definition:
-            lacking = (entry.columns.keys() != entry.arguments.keys() for entry in self._entries())
+            lacking = (entry.marks or entry.columns.keys() != entry.arguments.keys() for entry in self._entries())
             stores = bool(form.expect) or any(lacking)
         self.definition |= {"store_columns": True} if stores or plan.table.findings.failed_rows else {}
 
@@ -87,7 +84,7 @@ class UploadPlan:
     def meta(self) -> dict[str, Any]:
         """What the batch records. Of the notes, it has those on how the file was read."""
         plan = self._plan
-        meta = plan.blank_rows_meta()
+        meta = plan.blank_rows_meta() | plan.style_meta()
         if plan.trial is not None:
             # A submitter may not read the settings of the operator's models.
             meta = plan.meta() | {"name": None, "key": None, "method": None}
@@ -95,7 +92,6 @@ class UploadPlan:
         meta["file"] = plan.file.path.name.replace("%22", '"')[:_MAX_NAME_CHARS] or None
         meta["file_digest"] = plan.checked.digest
         meta["notes"] = _spelled(plan.table.notes) or None
-        meta[STYLE_KEY] = msgspec.to_builtins(self._style) or None
         return {name: value for name, value in meta.items() if value is not None}
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
@@ -129,7 +125,7 @@ class UploadPlan:
         for row in result_rows(plan.table, self.count, with_blank=True):
             if row.number in (plan.table.blank or ()):
                 input_id = None if self.id_column is None else row_id(row, self.id_column, source=plan.file.name)
-                yield blank_result(row.number, input_id, storable(row.values))
+                yield blank_result(row.number, input_id, storable(row.values), row.formats)
 
     def preview(self) -> FilePreview:
         """Return the start of the rows that the batch has."""
@@ -150,6 +146,7 @@ def preview_file(form: UploadForm) -> FilePreview:
     table.set_used_columns(used, filter(None, [id_column]) if prompts else wanted)
     # Any column may yet become a placeholder.
     table.set_prompt_columns({name for row in islice(table.rows(), _SHOWN_ROWS) for name in row.values})
+    note_assumed_comma(table)
     return _preview(table, _SEARCHED_ROWS)
 
 

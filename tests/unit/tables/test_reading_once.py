@@ -2,7 +2,6 @@
 
 import sys
 import tracemalloc
-from datetime import date
 
 import openpyxl
 import pytest
@@ -48,7 +47,7 @@ def test_a_workbook_is_parsed_once_for_all_its_uses(tmp_path, monkeypatch):
     table, reports = loaded(source, "when")
     monkeypatch.delattr(openpyxl, "load_workbook")
     assert reports[-4:] == [("read_rows", 0), 1, 101, 201]
-    assert next(table.typed_sheet()).values == {"when": date(2026, 1, 1)}
+    assert next(table.sheet_rows()).formats == {"when": "date"}
     assert next(loaded(source, "when")[0].rows()).values == {"when": "2026-01-01"}
 
 

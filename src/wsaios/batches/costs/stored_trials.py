@@ -5,6 +5,7 @@ from typing import Final
 from wsaios.batches.costs.projection import project_stored
 from wsaios.batches.results.reader import Ask, ResultReader
 from wsaios.batches.trial.report import WRONG_FIELDS, input_text
+from wsaios.batches.trial.values import as_shown
 from wsaios.kernel.errors import NotPossible
 from wsaios.kernel.ids import decode
 from wsaios.kernel.reports.trial_views import BatchSummary, WrongRow
@@ -52,9 +53,10 @@ async def wrong_rows(ask: Ask, batch: BatchView, after: int, limit: int) -> tupl
     async for page in reader.pages(inputs=True, after=after):
         for row in page:
             if row.correct is False:
-                expected, given = trial.mistake(row.number, row.value, row.inputs, row.flags[WRONG_FIELDS])
+                cells = as_shown(row.inputs, row.formats)
+                expected, given = trial.mistake(row.number, row.value, cells, row.flags[WRONG_FIELDS])
                 answer = None if row.error else given
-                text = input_text(row.inputs, columns)
+                text = input_text(cells, columns)
                 wrong.append(WrongRow(row.number, row.outcome.id, row.input_id, text, expected, answer, row.error))
                 size_bytes += len(text) + len(row.outcome.result)
             examined = row.outcome.row

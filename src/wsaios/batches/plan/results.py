@@ -45,7 +45,6 @@ def plan_layout(
         fields_only=request.fields_only,
         into=request.into,
         finds_fields=request.ends_in_function,
-        inputs_are_escaped=kept is not None and kept.are_escaped,
     )
     return joined_layout(layout, split)
 

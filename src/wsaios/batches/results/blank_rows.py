@@ -11,9 +11,14 @@ _PAGE_ROWS: Final = 1000
 _OUTCOME: Final = RowResult(0, "", SKIPPED, b"null", None)
 
 
-def blank_result(number: int, input_id: RowId | None = None, inputs: Mapping[str, Any] | None = None) -> ResultRow:
+def blank_result(
+    number: int,
+    input_id: RowId | None = None,
+    inputs: Mapping[str, Any] | None = None,
+    formats: Mapping[str, str] | None = None,
+) -> ResultRow:
     """Return the row with this number in the input. It has no task."""
-    return ResultRow(number, _OUTCOME, input_id=input_id, inputs=inputs or {})
+    return ResultRow(number, _OUTCOME, input_id=input_id, inputs=inputs or {}, formats=formats or {})
 
 
 async def with_blank_rows(

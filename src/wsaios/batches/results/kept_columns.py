@@ -11,17 +11,15 @@ from wsaios.inference.serving.handler import ServedModel
 from wsaios.kernel.tasks.task import MODEL
 from wsaios.tables.formats.extra_rows import ROW_COLUMN
 from wsaios.tables.formats.rows import Row
-from wsaios.tables.originals import Originals, python_values
+from wsaios.tables.originals import originals_of, python_values
 from wsaios.tables.output.layout import INPUT_PREFIX, RESULT_COLUMNS, free_name, free_names
 from wsaios.tables.source import InputTable
-from wsaios.tables.table import TYPED_KINDS
 
 
 class KeptColumns:
     """All columns of a checked input. `names` are their names in the results, in order of first appearance.
 
-    `originals` has their own types, if both the input and the results have a format with more types than JSON.
-    `are_escaped` is `Table.is_escaped`.
+    `originals` has their own types, if the input has more types than JSON, and the results can show them.
     """
 
     def __init__(
@@ -45,7 +43,8 @@ class KeptColumns:
         self._count = checked.rows
         self._with_blank = with_blank
         self._id_column = selection.id_column
-        self._is_typed = table.has_types and Path(out).suffix.lower()[1:] in TYPED_KINDS
+        typed_formats = {".xlsx", ".parquet", ".csv"} if table.kind == "xlsx" else {".xlsx", ".parquet"}
+        self._is_typed = table.has_types and Path(out).suffix.lower() in typed_formats
         columns = dict.fromkeys(table.always_kept)
         if keep_all:
             for row in islice(self.rows(), 1 if table.has_fixed_columns else None):
@@ -53,7 +52,6 @@ class KeptColumns:
         if ROW_COLUMN in table.findings.added_columns:
             columns.pop(ROW_COLUMN, None)
         self.input_names = tuple(columns)
-        self.are_escaped = table.is_escaped
         if selection.id_column == "id":
             columns.pop("id", None)
         # The input may be a results file, with its own `id` and `result`.
@@ -78,7 +76,9 @@ class KeptColumns:
         self._names = names
         self.names = tuple(name for name in names.values() if name != "id")
         row_key = free_name("$row", self.names, "$")
-        self.originals = Originals(self._table, names, row_key) if self._is_typed else None
+        # An id column named `id` is not repeated among the kept ones, so the ids take its format.
+        typed = names | {"id": "id"} if self._id_column == "id" and self._table.kind == "xlsx" else names
+        self.originals = originals_of(self._table, typed, row_key) if self._is_typed else None
 
     def rows(self) -> Iterator[Row]:
         """Yield the rows of the input that the results have. Raises as `values` does."""
@@ -111,7 +111,7 @@ def typed_rows(table: InputTable, input_rows: Iterable[Row]) -> list[dict[str, A
     by_number = {row.number: dict(row.values) for row in input_rows}
     rows = list(by_number.values())
     if rows and table.has_types:
-        with Originals(table, {name: name for name in rows[0]}, "").reader() as take:
+        with originals_of(table, {name: name for name in rows[0]}, "").reader() as take:
             for name, column in take(list(by_number)).items():
                 for row, value in zip(rows, python_values(column), strict=True):
                     row[name] = value

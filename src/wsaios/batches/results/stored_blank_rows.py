@@ -6,6 +6,7 @@ from itertools import chain
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import astuple
 
 from wsaios.batches.results.blank_rows import blank_result
 from wsaios.batches.results.reader import Ask, ResultRow, RowId
@@ -15,7 +16,16 @@ from wsaios.kernel.reports.views import BatchView
 from wsaios.scheduler.requests import StoredTextsOf
 
 _PAGE_BYTES: Final = 1 << 20
-_decode_page: Final = msgspec.json.Decoder(tuple[int, RowId | None, dict[str, Any]]).decode_lines
+
+
+class _Line(msgspec.Struct, array_like=True):
+    number: int
+    input_id: RowId | None = None
+    inputs: dict[str, Any] = {}
+    formats: dict[str, str] = {}
+
+
+_decode_page: Final = msgspec.json.Decoder(_Line).decode_lines
 
 
 def blank_row_pages(batch_id: str, rows: Iterable[ResultRow]) -> Iterator[StoredText]:
@@ -23,7 +33,7 @@ def blank_row_pages(batch_id: str, rows: Iterable[ResultRow]) -> Iterator[Stored
     page = bytearray()
     count = 0
     for row in rows:
-        page += msgspec.json.encode((row.number, row.input_id, row.inputs)) + b"\n"
+        page += msgspec.json.encode(_Line(row.number, row.input_id, dict(row.inputs), dict(row.formats))) + b"\n"
         if len(page) >= _PAGE_BYTES:
             yield StoredText(_key(batch_id, count), bytes(page))
             page.clear()
@@ -39,7 +49,7 @@ async def stored_blank_rows(ask: Ask, batch: BatchView, numbers: Iterable[int]) 
         while (stored := (await ask(StoredTextsOf([_key(batch.id, len(pages))], batch.tenant)))[0]) is not None:
             pages.append(stored.details)
     rows = chain.from_iterable(map(_decode_page, pages))
-    return (blank_result(*next(rows, (number, None, {}))) for number in numbers)
+    return (blank_result(*astuple(next(rows, _Line(number)))) for number in numbers)
 
 
 def _key(batch_id: str, page: int) -> str:

@@ -10,7 +10,7 @@ import msgspec
 from wsaios.batches.rows.prompts import Prompts, template_error
 from wsaios.batches.rows.repeated_ids import IdHashes, repeat_among
 from wsaios.batches.rows.typed_cells import TypedCells
-from wsaios.definitions.rendering import PARTIAL, RECOGNISED, RESULT, SHOWN, row_arguments, stage_columns
+from wsaios.definitions.rendering import FORMATS, PARTIAL, RECOGNISED, RESULT, SHOWN, row_arguments, stage_columns
 from wsaios.definitions.template import is_blank, path_from, template_of, value_of
 from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.codec.text import listed
@@ -241,6 +241,8 @@ def _marks(row: Row, selection: RowSelection) -> dict[str, Any]:
     marks: dict[str, Any] = {PARTIAL: True} if row.is_partial else {}
     if row.shown and selection.then_prompts:
         marks[SHOWN] = row.shown
+    if row.formats:
+        marks[FORMATS] = row.formats
     return marks | {RECOGNISED: True} if row.is_recognised else marks
 
 

@@ -1,12 +1,13 @@
 """Join a table of right answers to the rows of an input, by their ids."""
 
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from itertools import islice
 from typing import Final
 
 from wsaios.batches.trial.expected import Note, such_as
-from wsaios.batches.trial.values import NONE, has_answer
+from wsaios.batches.trial.values import NONE, as_shown, has_answer
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import Message, option
 from wsaios.kernel.reports.views import amount
@@ -21,6 +22,17 @@ _RESULT_ID: Final = "id"
 """The column in which a results file has the ids, so that a corrected one can serve as the answers."""
 _PATH_HINT: Final = "; write each path with its subfolder, its suffix and its exact letter case"
 _READING_HINT: Final = " (that option applies only to the input, so change the file of answers instead)"
+
+
+@contextmanager
+def reading_hint() -> Iterator[None]:
+    """Add to an error that suggests an option, such as `decimal`, that this option is not for the file of answers."""
+    try:
+        yield
+    except InputError as error:
+        if not error.options:
+            raise
+        raise error.followed_by(_READING_HINT) from None
 
 
 class InputIds:
@@ -70,7 +82,7 @@ class AnswersFile:
 
     Attributes:
         name: Its name in messages.
-        decimal_comma: Whether its numbers have decimal commas.
+        table: How it is read.
         columns: Its columns, apart from the one that has the ids.
     """
 
@@ -82,15 +94,13 @@ class AnswersFile:
         """
         id_names = list(dict.fromkeys([id_column or _RESULT_ID, _RESULT_ID]))
         source = open_source(name)
-        try:
+        with reading_hint():
             table = source.table(DETECT, [*id_names, *wanted], id_names[0])
             rows = [row for row in table.rows() if any(map(has_answer, row.values.values()))]
-        except InputError as error:
-            raise (error.followed_by(_READING_HINT) if error.options else error) from None
         for line in table.notes:
             note(line + _READING_HINT if isinstance(line, Message) else line)
         self.name = source.name
-        self.decimal_comma = table.decimal_comma
+        self.table = table
         if not rows:
             raise InputError(self.name, "", "the file has no data rows")
         columns = dict.fromkeys(column for row in rows for column in row.values)
@@ -148,5 +158,5 @@ class AnswersFile:
         return str(row_id(row, self._id_column, source=self.name)) if has_id else ""
 
     def _cell(self, row: Row, column: str) -> object:
-        cell = row.values.get(column)
+        cell = as_shown(row.values, row.formats).get(column)
         return self._null if cell is None and column in row.values else cell

@@ -6,14 +6,16 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from wsaios.batches.trial.grading import Grader
-from wsaios.batches.trial.values import amount_of, as_text, dates_of, day_first_in, means_absent
+from wsaios.batches.trial.values import ShownCell, amounts_of, as_shown, as_text, dates_of, day_first_in, means_absent
 from wsaios.kernel.codec.text import listed
 from wsaios.kernel.errors import InputError, InvalidInput
 from wsaios.kernel.message import option
 from wsaios.kernel.reports.views import amount
 from wsaios.tables.formats.header import folded, wanted_names
 from wsaios.tables.formats.mapping import missing_column
+from wsaios.tables.formats.numbers import amounts_have_decimal_comma, is_ambiguous, plain_number, without_unit
 from wsaios.tables.formats.rows import Row
+from wsaios.tables.table import Table
 
 Note = Callable[[str], None]
 _LISTED_VALUES: Final = 5
@@ -38,12 +40,13 @@ def check_unused(column: str, used: Iterable[str]) -> None:
         raise InvalidInput(option("expect"), reason + "; remove it there, or choose another column", code="conflict")
 
 
-def read_expected(rows: Iterable[Row], column: str, grader: Grader, source: str, note: Note) -> tuple[int, Expected]:
-    """Return the number of rows, and the answers in a column. Their grader knows how the column writes its dates.
+def read_expected(rows: Iterable[Row], column: str, grader: Grader, table: Table, note: Note) -> tuple[int, Expected]:
+    """Return the number of rows, and the answers in a column. Their grader knows how it writes dates and amounts.
 
     Raises:
-        InputError: no row has the column, or none has an answer in it that could be given.
+        InputError: no row has the column, or none has an answer in it that could be given, or an amount is ambiguous.
     """
+    source = table.name
     first = None
     count = 0
     has_column = False
@@ -53,7 +56,7 @@ def read_expected(rows: Iterable[Row], column: str, grader: Grader, source: str,
         count = row.number
         name = name_in(row.values, column)
         has_column |= name in row.values
-        if (value := grader.expected(row.values.get(name))) is not None:
+        if (value := grader.expected(as_shown(row.values, row.formats).get(name))) is not None:
             answers[row.number] = value
     if first is None:
         return 0, Expected(grader, {})
@@ -69,11 +72,28 @@ def read_expected(rows: Iterable[Row], column: str, grader: Grader, source: str,
     elif grader.declared.kind == "date":
         grader = replace(grader, day_first=day_first_in(cells))
         _check_dates([cell for cell in cells if not means_absent(cell)], column, grader, note)
-    elif grader.declared.kind in {"number", "integer"}:
-        present = (cell for cell in cells if not means_absent(cell))
-        unreadable = [cell for cell in present if amount_of(cell, decimal_comma=grader.decimal_comma) is None]
-        _note_unusable(unreadable, column, "a number", note)
+    elif grader.declared.kind in {"number", "integer", "any"} or grader.declared.is_decimal:
+        typed = [cell for cell in cells if not (means_absent(cell) or isinstance(cell, ShownCell))]
+        grader = replace(grader, decimal_comma=_has_decimal_comma(typed, column, grader, table))
+        if grader.declared.kind in {"number", "integer"}:
+            unreadable = [cell for cell in typed if not amounts_of(cell, decimal_comma=grader.decimal_comma)]
+            _note_unusable(unreadable, column, "a number", note)
     return count, Expected(grader, answers)
+
+
+def _has_decimal_comma(cells: list[object], column: str, grader: Grader, table: Table) -> bool:
+    """Decide how a column writes its amounts: by the option, or else by its own cells, or else by the other columns."""
+    is_comma = None if table.options.decimal is not None else amounts_have_decimal_comma(cells)
+    if is_comma is None:
+        is_comma = table.amounts_have_comma
+    if is_comma is None and grader.declared.kind != "any":
+        for cell in cells:
+            if isinstance(cell, str) and is_ambiguous(digits := without_unit(cell)):
+                reason = f"{cell!r} can be read in two ways, and no number in the file shows its decimal mark"
+                for mark in ".,":
+                    reason += f"; for {plain_number(digits, decimal_comma=mark == ',')}, add " + option("decimal", mark)
+                raise InputError(table.name, f"column {column!r}", reason)
+    return bool(is_comma)
 
 
 def _check_labels(cells: list[object], column: str, grader: Grader, source: str, note: Note) -> None:

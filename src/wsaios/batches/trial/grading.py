@@ -8,7 +8,8 @@ import msgspec
 from wsaios.batches.trial.figures import Labels
 from wsaios.batches.trial.values import (
     NONE,
-    amount_of,
+    ShownCell,
+    amounts_of,
     as_displayed,
     as_text,
     dates_of,
@@ -96,6 +97,8 @@ class Grader(msgspec.Struct, frozen=True, omit_defaults=True):
     def _label(self, cell: object) -> str | None:
         if (label := find_label(as_text(cell), self.labels)) is not None:
             return label
+        if isinstance(cell, ShownCell):
+            return self._label(cell.value)
         # A column of numbered labels with empty cells is often stored as 1.0, 2.0 and so on.
         is_list = self.several and isinstance(cell, str) and "," in cell
         number = None if is_list else number_of(cell, decimal_comma=self.decimal_comma)
@@ -157,11 +160,19 @@ class Grader(msgspec.Struct, frozen=True, omit_defaults=True):
         return expected is not None and self._values_agree(answer, expected, declared)
 
     def _values_agree(self, answer: object, expected: object, declared: ValueType) -> bool:
+        if isinstance(expected, ShownCell):
+            is_same_text = isinstance(answer, str) and find_label(answer.strip(), [expected.text]) is not None
+            return is_same_text or any(
+                self._plain_values_agree(answer, number, declared) for number in expected.numbers
+            )
+        return self._plain_values_agree(answer, expected, declared)
+
+    def _plain_values_agree(self, answer: object, expected: object, declared: ValueType) -> bool:
         if isinstance(answer, bool) or isinstance(expected, bool):
             return truth_of(answer) == truth_of(expected)
         if isinstance(answer, int | float) or (declared.is_decimal and number_of(answer) is not None):
-            right_amount = amount_of(expected, decimal_comma=self.decimal_comma)
-            return right_amount is not None and number_of(answer) in {right_amount, as_displayed(right_amount)}
+            amounts = amounts_of(expected, decimal_comma=self.decimal_comma)
+            return number_of(answer) in {*amounts, *map(as_displayed, amounts)}
         if declared.kind == "date" and (dates := dates_of(expected, day_first=self.day_first)):
             return not dates.isdisjoint(dates_of(answer, day_first=None))
         if isinstance(expected, int | float):

@@ -12,7 +12,7 @@ from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.order import random_order
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.message import option
-from wsaios.tables.blank_rows import numbers_with_text
+from wsaios.tables.row_numbers import sample_in
 
 MAX_SAMPLE: Final = 10_000
 """A batch's metadata lists the rows of its sample, and is read and written often."""
@@ -103,19 +103,6 @@ def trial_in(meta: Mapping[str, object], rows: int) -> Trial | None:
 def draw(numbers: Sequence[int], size: int | None, preferred: Collection[int] = ()) -> list[int] | None:
     """Return a sample of these row numbers in input order, or None if it would have all of them."""
     return None if size is None or size >= len(numbers) else sorted(random_order(numbers, size, preferred))
-
-
-def sample_in(meta: Mapping[str, object], rows: int) -> list[int] | None:
-    """Return the input's row number for each of a batch's `rows`, if the batch is a sample."""
-    numbers = meta.get("sample")
-    # A program that submits a batch may use the key for something else.
-    is_sample = isinstance(numbers, list) and len(numbers) == rows and all(type(number) is int for number in numbers)
-    return numbers if is_sample and isinstance(numbers, list) else None
-
-
-def numbers_in(meta: Mapping[str, object], rows: int) -> Sequence[int] | None:
-    """Return the input's row number for each of a batch's `rows`, if it is a sample or has skipped blank rows."""
-    return numbers_with_text(meta, rows) or sample_in(meta, rows)
 
 
 def check_sample(size: int | None, cheap_model: str | None) -> None:

@@ -2,27 +2,25 @@
 
 import ast
 import re
-import unicodedata
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import date, timedelta
 from decimal import Decimal, InvalidOperation
-from math import isnan
+from math import copysign, isnan
 from typing import Any, Final, NamedTuple
 
 from wsaios.definitions.labels import find_label
 from wsaios.definitions.template import decoded, is_blank
+from wsaios.tables.excel.cells import shown_texts
 from wsaios.tables.formats.dates import date_parts, parse_datetime
-from wsaios.tables.formats.numbers import plain_number
+from wsaios.tables.formats.numbers import plain_number, without_unit
 from wsaios.tables.output.table import json_text
 
 NONE: Final = "none"
 _ABSENT: Final = (NONE, "null")
 _BOOLEANS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _BETWEEN_ITEMS: Final = re.compile("[;\uff1b\n]")
-_CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}\b|\b[A-Z]{3}$")
-_IN_PARENTHESES: Final = re.compile(r"\(([^()+-]+)\)")
-"""A negative amount, as accountants write it."""
+_DIGITS: Final = re.compile(r"[0-9]+(?:\.[0-9]+)?")
 _ORDINAL: Final = re.compile(r"(?<=\d)(?:st|nd|rd|th)\b")
 _SERIAL_DAY: Final = re.compile(r"\d{5}(?:\.0+)?")
 """A date in a spreadsheet's cell that has lost its format: the number of days since `_SERIAL_START`."""
@@ -39,6 +37,26 @@ class Items(NamedTuple):
     ordered: bool
 
 
+class ShownCell(NamedTuple):
+    """A workbook's cell with the `text` that a prompt would get, such as ``1.5%`` for the `value` 0.015."""
+
+    text: str
+    value: float
+
+    @property
+    def numbers(self) -> list[float]:
+        """Its `value` and, if its text has just one number, that one."""
+        digits = _DIGITS.findall(self.text)
+        return [self.value, copysign(float(digits[0]), self.value)] if len(digits) == 1 else [self.value]
+
+
+def as_shown(values: Mapping[str, Any], formats: Mapping[str, str]) -> Mapping[str, Any]:
+    """Return a row with a `ShownCell` for each value that its workbook shows differently."""
+    if not formats:
+        return values
+    return {**values, **{name: ShownCell(text, values[name]) for name, text in shown_texts(values, formats).items()}}
+
+
 def has_answer(cell: object) -> bool:
     """Return whether a cell holds an expected answer. An empty list is one, and NaN is not."""
     if isinstance(cell, str):
@@ -48,6 +66,8 @@ def has_answer(cell: object) -> bool:
 
 def as_text(value: object) -> str:
     """Return an answer or a cell as it is shown."""
+    if isinstance(value, ShownCell):
+        return value.text
     return value.strip() if isinstance(value, str) else json_text(value)
 
 
@@ -71,20 +91,14 @@ def number_of(value: object, *, decimal_comma: bool = False) -> Decimal | None:
     return number if number.is_finite() else None
 
 
-def amount_of(cell: object, *, decimal_comma: bool) -> Decimal | None:
-    """Return the number in a cell, which may also have a currency's sign or code; None if it has none."""
-    if not isinstance(cell, str):
-        return number_of(cell)
-    text = unicodedata.normalize("NFKC", cell).replace("\u2212", "-")
-    without_sign = "".join(character for character in text if unicodedata.category(character) != "Sc")
-    text = _without_currency_code(without_sign)
-    if negative := _IN_PARENTHESES.fullmatch(text):
-        text = "-" + _without_currency_code(negative[1])
-    return number_of(text, decimal_comma=decimal_comma)
-
-
-def _without_currency_code(text: str) -> str:
-    return _CURRENCY_CODE.sub("", text.strip()).strip()
+def amounts_of(cell: object, *, decimal_comma: bool) -> set[Decimal]:
+    """Return the numbers that a cell may mean. It may have a currency, and ``1.5%`` is both 1.5 and 0.015."""
+    if (
+        number := number_of(without_unit(cell) if isinstance(cell, str) else cell, decimal_comma=decimal_comma)
+    ) is None:
+        return set()
+    is_percentage = isinstance(cell, str) and cell.rstrip().endswith(("%", "\uff05"))
+    return {number, number.scaleb(-2)} if is_percentage else {number}
 
 
 def as_displayed(number: Decimal) -> Decimal:

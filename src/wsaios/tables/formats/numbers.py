@@ -1,6 +1,7 @@
 """Numbers as spreadsheets write them, with decimal commas and thousands separators."""
 
 import re
+import unicodedata
 from collections.abc import Iterable
 from typing import Final
 
@@ -12,6 +13,26 @@ _WITH_POINT: Final = re.compile(rf"[-+]?(?:[1-9]\d{{0,2}}(?:[,{_SPACES}]\d{{3}})
 _WITH_COMMA: Final = re.compile(rf"[-+]?(?:[1-9]\d{{0,2}}(?:[.{_SPACES}]\d{{3}})+|\d+)(?:,\d+)?(?:[eE][-+]?\d+)?")
 _FROM_POINT: Final = str.maketrans("", "", f",{_SPACES}")
 _FROM_COMMA: Final = str.maketrans(",", ".", f".{_SPACES}")
+_CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}\b|\b[A-Z]{3}$")
+_IN_PARENTHESES: Final = re.compile(r"\(([^()+-]+)\)")
+"""A negative amount, as accountants write it."""
+_MAX_AMOUNT_CHARS: Final = 100
+
+
+def without_unit(cell: str) -> str:
+    """Return an amount such as ``1.200,50 €``, ``(USD 12)`` or ``1,5%`` as only its digits and its sign."""
+    if len(cell) > _MAX_AMOUNT_CHARS:
+        return cell
+    text = unicodedata.normalize("NFKC", cell).replace("\u2212", "-")
+    without_sign = "".join(character for character in text if unicodedata.category(character) != "Sc")
+    text = _without_currency_code(without_sign)
+    if negative := _IN_PARENTHESES.fullmatch(text):
+        text = "-" + _without_currency_code(negative[1])
+    return text.removesuffix("%").rstrip()
+
+
+def _without_currency_code(text: str) -> str:
+    return _CURRENCY_CODE.sub("", text.strip()).strip()
 
 
 def plain_number(text: str, *, decimal_comma: bool) -> str:
@@ -45,6 +66,12 @@ def shown_decimal_comma(rows: Iterable[Iterable[str]]) -> bool | None:
             if ("." in cell or "," in cell) and is_number(cell) and not is_ambiguous(cell):
                 return not _WITH_POINT.fullmatch(cell.strip())
     return None
+
+
+def amounts_have_decimal_comma(cells: Iterable[object]) -> bool | None:
+    """Return what `shown_decimal_comma` does, for cells that may also have a unit."""
+    texts = (cell for cell in cells if isinstance(cell, str) and ("." in cell or "," in cell))
+    return shown_decimal_comma([map(without_unit, texts)])
 
 
 def uses_decimal_comma(rows: Iterable[Iterable[str]], delimiter: str, findings: Findings) -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from wsaios.kernel.reports.views import amount
-from wsaios.tables.formats.numbers import is_number
+from wsaios.tables.formats.numbers import is_number, without_unit
 from wsaios.tables.formula_escape import FORMULA, is_escaped
 from wsaios.tables.output.table import Table, json_text
 
@@ -28,7 +28,7 @@ def write_csv(table: Table, path: Path) -> list[str]:
         writer.writerow([_cell(name, "", counts, once=name in table.escaped_once) for name in table.columns])
         # A field holds a part of the result, so it is escaped like the result.
         rules = [(_kind_of(name, table), name in table.escaped_once) for name in table.columns]
-        for row in table.rows():
+        for row in table.shown_rows():
             values = map(_with_decimal_comma, row) if table.style.decimal_comma else row
             cells = zip(rules, values, strict=True)
             writer.writerow([_cell(value, kind, counts, once=once) for (kind, once), value in cells])
@@ -41,6 +41,11 @@ def write_csv(table: Table, path: Path) -> list[str]:
 
 def _with_decimal_comma(value: object) -> object:
     return json_text(value).replace(".", ",") if isinstance(value, float) else value
+
+
+def _is_amount(text: str) -> bool:
+    """Return whether a spreadsheet reads a text as a number. It knows ``-5 €`` and ``-5%``, but not ``-5 USD``."""
+    return is_number(text) or (not any(map(str.isalpha, text)) and is_number(without_unit(text)))
 
 
 def _kind_of(column: str, table: Table) -> str:
@@ -65,7 +70,7 @@ def _cell(value: object, column: str, counts: Counter[str], *, once: bool) -> st
         return text
     # Labels and the values of a CSV input are strings, and an apostrophe would spoil those that are numbers.
     # In the input, a plus sign usually starts a phone number, from which a spreadsheet would drop it.
-    if text.startswith(("-", "+") if column == "result" else "-") and is_number(text):
+    if text.startswith(("-", "+") if column == "result" else "-") and _is_amount(text):
         return text
     counts["formula"] += 1
     return f"'{text}"

@@ -1,11 +1,11 @@
-"""What a download takes over from an uploaded file, so that it opens in the same spreadsheet as that file did."""
+"""What a results file or a download takes over from the input, so that it opens in the same spreadsheet."""
 
 from collections.abc import Mapping
-from datetime import date
 from typing import Annotated, Any, Final
 
 import msgspec
 
+from wsaios.kernel.message import option
 from wsaios.tables.table import Table
 
 STYLE_KEY: Final = "input_style"
@@ -14,26 +14,42 @@ _DELIMITERS: Final = ",;\t|"
 
 
 class InputStyle(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The separators of a CSV file, and the columns of a workbook that hold only dates."""
+    """How an input is written.
+
+    Attributes:
+        delimiter, decimal_comma: The separators of the results as CSV.
+        dates: The columns of a workbook that hold only dates. Only the uploads of releases up to 0.16.0 have them,
+            because their rows lack `Row.formats`.
+        is_escaped: See `Table.is_escaped`.
+        is_workbook: Whether the rows have `Row.formats`.
+    """
 
     delimiter: Annotated[str, msgspec.Meta(pattern=rf"\A[{_DELIMITERS}]\Z")] = ","
     decimal_comma: bool = False
     dates: tuple[str, ...] = ()
+    is_escaped: bool = False
+    is_workbook: bool = False
 
 
 def style_of(table: Table) -> InputStyle:
-    """Return the style of an input. This reads a workbook once more."""
+    """Return the style of an input. Spreadsheets write semicolons where the comma is the decimal mark."""
     first = table.first_file
-    if first.kind == "csv" and first.delimiter in _DELIMITERS:
-        return InputStyle(first.delimiter, first.decimal_comma and first.delimiter != ",")
-    if table.kind != "xlsx" or not table.has_types:
-        return InputStyle()
-    has_only_dates: dict[str, bool] = {}
-    for row in table.typed_sheet():
-        for name, value in row.values.items():
-            if value is not None and value != "":
-                has_only_dates[name] = has_only_dates.get(name, True) and isinstance(value, date)
-    return InputStyle(dates=tuple(name for name, is_dates in has_only_dates.items() if is_dates))
+    style = InputStyle(is_escaped=table.is_escaped, is_workbook=table.kind == "xlsx")
+    if first.kind != "csv" or first.delimiter == ",":
+        return style
+    decimal_comma = first.amounts_have_comma is not False
+    if first.delimiter != ";" and not decimal_comma:
+        return style
+    return msgspec.structs.replace(style, delimiter=";", decimal_comma=decimal_comma)
+
+
+def note_assumed_comma(table: Table) -> str | None:
+    """Add a note to a table if only its semicolons speak for a decimal comma, and return that note."""
+    if table.amounts_have_comma is not None:
+        return None
+    note = "no number shows the decimal mark, so CSV results get decimal commas (override with "
+    table.findings.add("results_decimal", note + option("decimal", ".") + ")")
+    return f"{table.name}: " + table.findings.notes["results_decimal"]
 
 
 def style_in(meta: Mapping[str, Any], names: Mapping[str, str]) -> InputStyle:

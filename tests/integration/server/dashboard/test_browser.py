@@ -145,6 +145,28 @@ def test_errors_are_grouped_by_cause_and_replayed(served, page, key):
     shows_state(page, "succeeded")
 
 
+@pytest.mark.parametrize("form", [{"sample": 1}, {"id": "name"}], ids=["sample", "id"])
+def test_a_failed_row_is_named_and_shown_as_in_its_workbook(served, page, key, tmp_path, form):
+    book = openpyxl.Workbook()
+    book.active.append(["name", "zip"])
+    for number in range(1, 41):
+        book.active.append([f"row{number}{tmp_path.name}", 1068])
+        book.active.cell(number + 1, 2).number_format = "00000"
+    book.save(tmp_path / "in.xlsx")
+    http = served.client(key)
+    files = {"file": ("in.xlsx", (tmp_path / "in.xlsx").read_bytes())}
+    batch = ok(http.post("/batches/upload", data={"handler": "second_time", **form}, files=files), 201)
+    sign_in(page, key, f"#/batches/{batch['id']}")
+    shows_state(page, "failed")
+    cause = page.locator("section", has_text="Errors by cause").locator("tbody tr")
+    number = re.search(r"for row(\d+)", cause.inner_text())[1]
+    row_id = f"row{number}{tmp_path.name}" if "id" in form else number
+    expect(cause.get_by_role("link")).to_have_text(f"Row {row_id}")
+    expect(page.locator("td.input[data-label=zip]").first).to_have_text("01068")
+    cause.get_by_role("link").click()
+    expect(page.locator("dt:text-is('Row') + dd")).to_have_text(row_id)
+
+
 def test_cancelled_rows_have_their_own_replay_button(served, page, key):
     http = served.client(key)
     rows = {"handler": "second_time", "rows": [{"name": "later"}], "delay_s": 3600}

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from wsaios.batches.plan.options.request import BatchRequest
 from wsaios.batches.rows.reader import RowSelection, entries, wanted_columns
 from wsaios.batches.rows.splitter import Splitter
-from wsaios.batches.trial.answers_file import AnswersFile, InputIds
+from wsaios.batches.trial.answers_file import AnswersFile, InputIds, reading_hint
 from wsaios.batches.trial.expected import Expected, Note, check_unused, read_expected
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.report import input_text
@@ -109,7 +109,7 @@ def _with_own_answers(
         check_unused(column, used)
         grader = Grader.of(column, schema, decimal_comma=table.decimal_comma, from_fields=request.results_have_fields)
         cells = islice(progress.counted(file.rows_with(column, table.with_blank_rows())), request.limit)
-        rows, expected[column] = read_expected(_with_text(cells, table), column, grader, file.name, note)
+        rows, expected[column] = read_expected(_with_text(cells, table), column, grader, table, note)
     return Trial(rows, expected=expected, is_in_rows=file.is_whole)
 
 
@@ -151,8 +151,11 @@ def _with_joined_answers(
     for column in columns:
         if file.covers(name):
             check_unused(column, _sent_columns(request, intake))
-        grader = Grader.of(column, schema, decimal_comma=answers.decimal_comma, from_fields=request.results_have_fields)
-        _, expected[column] = read_expected(rows, column, grader, answers.name, note)
+        grader = Grader.of(
+            column, schema, decimal_comma=answers.table.decimal_comma, from_fields=request.results_have_fields
+        )
+        with reading_hint():
+            _, expected[column] = read_expected(rows, column, grader, answers.table, note)
     return Trial(ids.count, expected=expected)
 
 

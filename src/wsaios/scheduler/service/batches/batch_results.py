@@ -26,7 +26,7 @@ from wsaios.kernel.storage.blobs import MARK
 from wsaios.kernel.tasks.task import MODEL, Batch, BatchState, Body, Failure, Flag, Outcome
 from wsaios.kernel.value_type import VECTOR, ValueType
 from wsaios.scheduler.service.inspection.inspect import Inspector
-from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns
+from wsaios.scheduler.service.inspection.task_inputs import arguments_json, stored_columns, stored_formats
 from wsaios.scheduler.service.waiting.wait import WaitService
 
 _BAD_ANSWERS: Final = frozenset({"UnusableAnswer", "SchemaMismatch"})
@@ -162,6 +162,8 @@ async def _with_payload(
     if payload is not None:
         if warning := template_warning(definition, payload.data, row.prompt_warning):
             row = replace(row, prompt_warning=warning)
+        if columns and (formats := stored_formats(payload)):
+            row = replace(row, formats=formats)
         if is_model and MARK in payload.data:
             payload = await _with_content(inspector, batch.tenant, payload, definition.id_column, columns=columns)
         row = _with_input(row, payload, definition.id_column, columns=columns)

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from wsaios.definitions.rendering import columns_of, decode_row, render_row, render_stage, split_stored
+from wsaios.definitions.rendering import FORMATS, columns_of, decode_row, render_row, render_stage, split_stored
 from wsaios.kernel.batches.batch_definition import BatchDefinition
 from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.models.model_kinds import LANGUAGE_MODEL
@@ -48,6 +48,14 @@ def rendered_json(definition: BatchDefinition, stored: bytes, handler: str, spec
             name = (kind_of(spec) or LANGUAGE_MODEL).input_name
             return msgspec.json.encode({name: render_stage(template, decode_row(row), msgspec.json.decode(result))})
     return NOT_KEPT if result is None else b'{"previous_result":%b}' % result
+
+
+def stored_formats(payload: Payload) -> dict[str, str] | None:
+    """Return the formats of a workbook's cells in the payload of a batch's row, or None if it has none."""
+    if payload.codec == Codec.RAW and FORMATS.encode() in payload.data:
+        with suppress(InvalidInput, msgspec.ValidationError):  # a client may have a column of that name
+            return msgspec.convert(decode_row(split_stored(payload.data)[0]).get(FORMATS), dict[str, str])
+    return None
 
 
 def stored_columns(payload: Payload | None) -> dict[str, object] | None:

@@ -27,6 +27,7 @@ import {
   table,
 } from "../lib/widgets.js";
 import { hasParts } from "./batch/parts.js";
+import { readRowId } from "./batch/rows.js";
 import { chatLink } from "./chats.js";
 import { argumentsCard, ifAllowed, logCard, stepsCard, workLink } from "./task_details.js";
 import { replayButton, replayTaskButton } from "./task_replay.js";
@@ -122,7 +123,7 @@ const resultCard = (task) =>
     task.result_hidden ? note(t("Hidden. Reading it needs a key with the role submitter.")) : textBlock(task.result),
   );
 
-const taskFacts = (task, batch) =>
+const taskFacts = (task, batch, rowId) =>
   facts(
     [t("Name"), task.name !== task.handler && task.name],
     [t("Handler"), task.handler],
@@ -134,7 +135,7 @@ const taskFacts = (task, batch) =>
     [t("Parent"), workLink(task.parent)],
     [t("Undoes"), workLink(task.cleans_up)],
     [t("Batch"), link("batches", task.batch)],
-    [batch && hasParts(batch) ? t("Part") : t("Row"), task.row],
+    [batch && hasParts(batch) ? t("Part") : t("Row"), rowId ?? task.row],
     [t("Submitted"), moment(task.accepted_at)],
     [t("Latency"), task.ended_at && latency(task)],
     [t("Progress"), task.progress !== null && percent(task.progress)],
@@ -180,6 +181,7 @@ export function taskPage({ root, id, signal }) {
   let endedAt = null;
   let asked = null;
   let batch = null;
+  let rowId = null;
 
   async function draw() {
     const task = await get(path);
@@ -191,6 +193,7 @@ export function taskPage({ root, id, signal }) {
     endedAt = task.ended_at;
     // The batch only chooses a label, so the task is shown even if it cannot be read.
     if (task.batch) batch ??= await get(`/batches/${task.batch}`).catch(() => null);
+    if (batch && task.row) rowId ??= await readRowId(batch, task);
     // Arguments can be large, and change only when the task moves on to another handler.
     if (asked?.handler !== task.handler)
       asked = { handler: task.handler, answer: await ifAllowed(get(`${path}/arguments`)) };
@@ -210,7 +213,7 @@ export function taskPage({ root, id, signal }) {
     // A task that had ended before the page was opened has its result instead.
     wasUnfinished ||= !task.ended_at;
     if (wasUnfinished) live.connect();
-    update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task, batch)));
+    update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task, batch, rowId)));
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
     approvals.tidy();
     update(

@@ -9,8 +9,10 @@ import { currencyOf, money } from "../../lib/usage.js";
 import { bar, card, facts, link, note, table } from "../../lib/widgets.js";
 import { raiseCapsForm, savedCapWarning } from "./caps.js";
 import { countLabel, hasParts, rowTitle } from "./parts.js";
+import { readRowId } from "./rows.js";
 
 export const GROUPED_ERRORS = 500;
+const SHOWN_CAUSES = 20;
 
 const attention = (title, ...content) => h("section", { class: "card attention" }, h("h2", {}, title), content);
 const exactPercent = (share) => `${number(share * 100)}%`;
@@ -244,18 +246,24 @@ function causes(tasks) {
   return [...groups.values()].sort((a, b) => b.count - a.count);
 }
 
-export const errorsCard = (batch, tasks, total) =>
+/** Return the number of these failed tasks, and their most frequent causes, each with the id of an example's row. */
+export async function groupErrors(batch, tasks) {
+  const withRowId = async (group) => ({ ...group, rowId: await readRowId(batch, group.example) });
+  return { count: tasks.length, groups: await Promise.all(causes(tasks).slice(0, SHOWN_CAUSES).map(withRowId)) };
+}
+
+export const errorsCard = (batch, { count, groups }, total) =>
   card(
     t("Errors by cause"),
-    table(causes(tasks).slice(0, 20), [
+    table(groups, [
       [countLabel(batch), (group) => number(group.count), "number"],
       [t("Error"), (group) => serverText(group.message, { format: shortened }), "text"],
-      [t("Example"), ({ example }) => link("tasks", example.id, rowTitle(batch, number(example.row)))],
+      [t("Example"), ({ example, rowId }) => link("tasks", example.id, rowTitle(batch, rowId))],
     ]),
-    tasks.length === GROUPED_ERRORS &&
+    count === GROUPED_ERRORS &&
       note(
         hasParts(batch)
-          ? t("Counted over the last {0} of {1} failed parts.", number(tasks.length), number(total))
-          : t("Counted over the last {0} of {1} failed rows.", number(tasks.length), number(total)),
+          ? t("Counted over the last {0} of {1} failed parts.", number(count), number(total))
+          : t("Counted over the last {0} of {1} failed rows.", number(count), number(total)),
       ),
   );

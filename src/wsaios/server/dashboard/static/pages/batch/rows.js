@@ -36,6 +36,7 @@ export function rowReader(id) {
     let page = hasInputs && (await get(`${path}/results`, { ...query, keep_columns: true }).catch(unlessUnavailable));
     hasInputs = Boolean(page);
     page ||= await get(`${path}/results`, query);
+    for (const row of page.items.filter((each) => each.shown)) Object.assign(row.input, row.shown);
     for (const row of page.items.filter((each) => hasInputs && FAILED.includes(each.state))) {
       if (!asked.has(row.id)) asked.set(row.id, await argumentsOf(row));
       row.asked = asked.get(row.id);
@@ -49,9 +50,16 @@ const fieldOf = (object, name) =>
 const isListOfTexts = (value) => Array.isArray(value) && value.every((item) => typeof item === "string");
 const listText = (value) => (isListOfTexts(value) ? value.join("; ") || t("(none)") : value);
 // The rows keep the numbers that they have in the file, also in a sample and between skipped blank rows.
-const numberInSample = (batch, row) =>
-  !hasParts(batch) && Array.isArray(batch.meta.sample) && batch.meta.sample[row.row - 1];
-const rowNumber = (batch, row) => number(row.input_row || numberInSample(batch, row) || row.row);
+const rowNumber = (row) => number(row.input_row ?? row.row);
+
+/** Return what the user's file calls the row of a task: its id if the batch has an id column, and else its number. */
+export async function readRowId(batch, task) {
+  if (hasParts(batch)) return number(task.row);
+  const page = await get(`/batches/${batch.id}/results`, { cursor: task.row - 1, limit: 1 }).catch(unlessUnavailable);
+  const row = page?.items?.[0] ?? task;
+  return text(row.input_id ?? rowNumber(row));
+}
+
 const inputLabel = (name) => (name === PART_ID ? t("Part ID") : name);
 const isModel = (batch) => batch.handler.startsWith("model/");
 const marks = (row) => [
@@ -103,11 +111,11 @@ async function showRow(batch, row) {
   const block = (value) => h("pre", {}, shortened(text(value, 2), 100_000));
   const dialog = h(
     "dialog",
-    { class: "row", "aria-label": rowTitle(batch, rowNumber(batch, row)), onclose: () => dialog.remove() },
+    { class: "row", "aria-label": rowTitle(batch, rowNumber(row)), onclose: () => dialog.remove() },
     h(
       "header",
       {},
-      h("h2", {}, rowTitle(batch, rowNumber(batch, row))),
+      h("h2", {}, rowTitle(batch, rowNumber(row))),
       marks(row),
       h(
         "div",
@@ -195,7 +203,7 @@ export function rowTable(batch, { items: rows, fields }) {
             h(
               "tr",
               {},
-              h("td", { class: "number fit" }, link("tasks", row.id, rowNumber(batch, row))),
+              h("td", { class: "number fit" }, link("tasks", row.id, rowNumber(row))),
               inputs.map((name) =>
                 h("td", { class: "value input", "data-label": inputLabel(name) }, clamped(input(row, name))),
               ),
