@@ -2,6 +2,7 @@ import pytest
 
 from wsaios.batches.trial.grading import Grader
 from wsaios.batches.trial.scores import RowScore, Score
+from wsaios.batches.trial.values import as_shown
 from wsaios.definitions.fields import schema_of_fields
 from wsaios.kernel.batches.batch_definition import label_schema
 from wsaios.kernel.errors import InvalidInput
@@ -212,3 +213,26 @@ def test_a_row_is_right_if_all_of_its_graded_fields_are():
     assert (overall.rows, overall.correct, overall.ungraded) == (3, 1, 1)
     assert [(field.field, field.rows, field.correct) for field in overall.fields] == [("name", 2, 2), ("parties", 2, 0)]
     assert [field.items for field in overall.fields] == [None, ItemFigures(4, 3, 1, 1 / 3, 1 / 4)]
+
+
+@pytest.mark.parametrize(
+    "value, code, right, wrong",
+    [
+        (0.015, "0.0%", [1.5, 0.015, "1.5%"], [15, -1.5]),
+        (-1250, '"$"0.00,"K"', [-1250, -1.25], [1.25]),
+        (1.125, '0.000" kg"', [1.125], [1125]),
+        (1068, "00000", ["01068", 1068], ["01069"]),
+        (5400.0, "duration", ["1:30:00", 5400], [1, 30]),
+    ],
+)
+def test_a_workbooks_cell_is_right_as_it_is_shown_and_as_its_number(value, code, right, wrong):
+    grader = Grader("cell", decimal_comma=True)
+    cell = grader.expected(as_shown({"cell": value}, {"cell": code})["cell"])
+
+    assert [answer for answer in (*right, *wrong) if grader.is_same(answer, cell)] == right
+
+
+def test_a_formatted_number_is_still_its_label():
+    cell = as_shown({"stars": 4}, {"stars": '0" stars"'})["stars"]
+
+    assert Grader("stars", ("4", "5")).expected(cell) == "4"

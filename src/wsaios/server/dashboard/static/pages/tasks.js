@@ -213,7 +213,8 @@ export function taskPage({ root, id, signal }) {
     // A task that had ended before the page was opened has its result instead.
     wasUnfinished ||= !task.ended_at;
     if (wasUnfinished) live.connect();
-    update(top, itemHeading("tasks", t("Tasks"), task.id, task.state, actions), card(null, taskFacts(task, batch, rowId)));
+    const title = itemHeading("tasks", t("Tasks"), task.id, task.state, actions);
+    update(top, title, card(null, taskFacts(task, batch, rowId)));
     approvals.show(waits.map((wait) => taskWait({ ...wait, tenant: null })));
     approvals.tidy();
     update(
