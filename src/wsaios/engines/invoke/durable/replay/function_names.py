@@ -21,6 +21,9 @@ def global_name_of(function: object, variables: Mapping[str, object]) -> str:
     owner = getattr(function, "__self__", None)
     if owner is None or isinstance(owner, ModuleType):
         module = getattr(function, "__module__", "")
+        if str(module).startswith("wsaios."):
+            # The library's own steps, such as an agent's notes, differ only in their names.
+            return ""
         # A closure may have taken the name of the function that it wraps.
         return f"{module}.{name}" if getattr(sys.modules.get(module), name, None) is function else ""
     if isinstance(owner, type):
