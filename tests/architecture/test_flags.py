@@ -28,6 +28,7 @@ IN_COMMAND_LINES = {
     "django/backend.py": {"--app"},
     "engines/ray/pool.py": {"--lane"},
     "sdk/app_workers/idle_warning.py": {"--app"},
+    "sdk/client/leader_lookup.py": {"--handler"},
     "sdk/embedded/scheduler.py": {"--app"},
     "sdk/lane_worker.py": {"--app", "--slots"},
     "ledger/leadership.py": {"--app"},

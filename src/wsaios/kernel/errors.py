@@ -23,6 +23,7 @@ WsaiosError
 │   └── TaskFailed         `result()` of a task that did not succeed
 ├── OperatorError          an operator must fix the installation
 │   ├── LedgerOwned        another running scheduler is the leader
+│   ├── NeedsLeader        a command leads the ledger of a service, or nothing does
 │   ├── LedgerTooNew · LedgerBroken · LedgerUnavailable
 │   ├── WrongVersion       the client and the scheduler use incompatible protocols
 │   ├── ClusterUnavailable no member of etcd answers with a quorum
