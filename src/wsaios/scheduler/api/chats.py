@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from wsaios.definitions.chats import check_file_sizes, media_type_of
 from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, decode_turns
@@ -11,9 +11,21 @@ from wsaios.kernel.storage.blobs import Blob
 from wsaios.kernel.storage.chunks import CHUNK_BYTES
 from wsaios.scheduler import requests
 from wsaios.scheduler.api.blob_upload import upload_blob
+from wsaios.scheduler.api.text_readers import TextReaders
 
 Ask = Callable[[requests.Request[Any]], Awaitable[Any]]
 _PAGE: Final = 200
+
+
+class ChatAddress(NamedTuple):
+    """All that it takes to make a chat's requests, and to read its live text. `tenant` may be empty."""
+
+    ask: Ask
+    texts: TextReaders
+    tenant: str
+    name: str
+    handler: str
+    options: dict[str, Any]
 
 
 async def upload_files(ask: Ask, tenant: str, contents: Sequence[tuple[str, bytes]]) -> list[ChatFile]:

@@ -108,7 +108,7 @@ async def test_metadata_that_races_a_deletion_is_refused_or_deleted(scheduler, t
             await chat.annotate({"title": "MARKER"}, turn=turn)
 
     *refusals, count = await asyncio.gather(annotate(None), annotate(task.id), chat.delete(), return_exceptions=True)
-    assert ([type(error) for error in refusals], count) == ([errors.InvalidInput] * 2, 1)
+    assert ([type(error) for error in refusals], count) == ([errors.InvalidInput, errors.UnknownTask], 1)
     assert [path.name for path in tmp_path.glob("work.db*") if path.is_file() and b"MARKER" in path.read_bytes()] == []
 
 
@@ -122,9 +122,11 @@ async def test_bad_metadata_changes_nothing(scheduler):
     foreign = await scheduler.chat("obey", "T-2").send("Hi")
     await chat.send("Hi")
     await chat.annotate({"a": half})
-    for values, turn in (({"b": half}, None), ({"b": object()}, None), (["title"], None), ({"vote": 1}, foreign.id)):
+    for values in ({"b": half}, {"b": object()}, ["title"]):
         with pytest.raises(errors.InvalidInput):
-            await chat.annotate(values, turn=turn)
+            await chat.annotate(values)
+    with pytest.raises(errors.UnknownTask):
+        await chat.annotate({"vote": 1}, turn=foreign.id)
     assert [info.metadata for info in await scheduler.chats()] == [{"a": half}, {}]
 
 

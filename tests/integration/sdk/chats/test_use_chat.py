@@ -15,7 +15,6 @@ from tests.servers.streaming_service import BREAK, streaming_service
 from wsaios import Client, Context, Scheduler, errors
 from wsaios.clients import async_http_client, durable, step
 from wsaios.scheduler.service.chats.reading import ChatReader
-from wsaios.sdk.use_chat import web
 
 
 @step
@@ -329,7 +328,7 @@ async def test_a_bad_request_changes_nothing(obedient, monkeypatch):
         assert (await browser.request("POST", body=body)).status_code == 400, body
     assert (await browser.request("POST", body=user_message(text), content_type="text/plain")).status_code == 415
     assert (await browser.request("PUT", body=user_message(text))).status_code == 405
-    monkeypatch.setattr(web, "MAX_BODY_BYTES", 10)
+    monkeypatch.setattr("wsaios.sdk.use_chat.MAX_BODY_BYTES", 10)
     assert (await browser.request("POST", body=user_message(text))).status_code == 413
     with pytest.raises(errors.InvalidInput, match="list of the names"):
         await Browser(obedient, approve="refund_all").request("GET", PATH)

@@ -65,6 +65,7 @@ OTHER_ID_FIELDS = {
     "ListTriggers": [("name", "trigger")],
     "PublishedOf": [("name", "workflow")],
     "ReadChatFile": [("task", "turn")],
+    "AnnotateChat": [("task", "turn")],
     "RouteOn": [("name", "workflow")],
     "RunDefinition": [("version", "version")],
     "RunStart": [("name", "workflow"), ("options", "tenant_option")],

@@ -27,8 +27,8 @@ KINDS_IN_PATHS = {
     "chats/{chat}": "chat",
 }
 OPENAI_BATCH = "/v1/batches/{batch_id}"
-TURNS = "/api/v1/chats/{chat}/turns"
-"""A chat that doesn't exist has no turns, so this route succeeds with any name."""
+TURNS = {f"/api/v1/chats/{{chat}}/{end}" for end in ("turns", "ui", "ui/stream")}
+"""A chat that doesn't exist has no turns, so these routes succeed with any name."""
 SHARED_VALUES = {
     "position": "0",
     "number": "1",
@@ -136,7 +136,7 @@ async def test_neither_tenant_sees_anything_of_the_others(url, monkeypatch):
 
             async for path, sent, response in _read_routes(app, reader, other):
                 assert not _marks_in(response.text, other, sent), (path, sent, response.text)
-                assert path == TURNS or not (_kind_in(path) and response.is_success), (path, sent)
+                assert path in TURNS or not (_kind_in(path) and response.is_success), (path, sent)
 
             for owner in (reader, other):
                 async for name, sent, answer in _read_requests(reader, owner):

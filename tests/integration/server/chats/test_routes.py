@@ -159,7 +159,7 @@ def test_a_message_replaces_a_turn_and_metadata_is_merged(http):
     assert ok(http.get("/chats"))["items"][0]["metadata"] == {"title": "Lamp"}
     problem(post(http, "other", "Hi", replace=first), 422)
     problem(post(http, "c", "Hi", replace="first"), 422)
-    problem(http.post("/chats/other/metadata", json={"values": {"vote": 1}, "turn": first}), 422)
+    problem(http.post("/chats/other/metadata", json={"values": {"vote": 1}, "turn": first}), 404)
 
 
 def test_a_call_is_answered_by_its_id(http):

@@ -120,7 +120,11 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         "set_policy": ({"policy": "fcfs"}, {403}),
         "create_key": ({"tenant": tenant, "role": "admin"}, {403}),
         "send_chat_message": ({"handler": "echo", "text": "Hello", "tenant": tenant}, {403}),
-        **dict.fromkeys(("list_chat_turns", "stop_chat", "delete_chat"), (None, {200})),
+        **dict.fromkeys(("list_chat_turns", "list_ui_messages", "stop_chat", "delete_chat"), (None, {200})),
+        "answer_chat_call": ({"approved": True}, {409}),
+        "annotate_chat": ({"values": {"vote": 1}, "turn": secrets["task_id"]}, {404}),
+        "send_ui_message": ({"messages": [{"id": secrets["task_id"], "role": "assistant", "parts": []}]}, {422}),
+        "resume_ui_stream": (None, {204}),
         "erase": ({"tenant": tenant}, {403}),
         "flush": (None, {204}),
         "list_alerts": (None, {403}),
@@ -133,12 +137,21 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
             for what in ("lane", "everything")
         },
     }
+    others = {
+        "tenant": tenant,
+        "worker": "w",
+        "number": 1,
+        "position": 0,
+        "key": "site",
+        "entity": "site",
+        "call_id": "c",
+    }
     before = owners_view()
     for method, template, operation in operations:
         body, statuses = attempts.get(operation["operationId"], (None, {404} if "{" in template else {200}))
         if operation["tags"][0] in {"state", "relations", "rules"}:
             body, statuses = GLOBAL_BODIES.get(operation["operationId"]), {403}
-        path = template.format(**secrets, tenant=tenant, worker="w", number=1, position=0, key="site", entity="site")
+        path = template.format(**secrets, **others)
         if operation["operationId"] == "upload_batch":
             form = {"handler": "echo", "options": f'{{"tenant": "{tenant}"}}'}
             response, statuses = other.post(path, files={"file": ("a.csv", "a\n1\n")}, data=form), {403}
@@ -151,7 +164,7 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         if response.is_success:
             assert not [each for each in (tenant, *secrets.values()) if each in response.text], template
         if "tenant" in [each["name"] for each in operation["parameters"] if each["in"] == "query"]:
-            problem(other.request(method, path, params={"tenant": tenant}), 403)
+            problem(other.request(method, path, params={"tenant": tenant}, json=body), 403)
     assert owners_view() == before
     assert ok(other.get("/overview"))["live"] == {}
 

@@ -6,7 +6,8 @@ import msgspec
 
 from wsaios.kernel.chats import records
 from wsaios.kernel.chats.metadata import merged_metadata
-from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.errors import InvalidInput, UnknownTask
+from wsaios.kernel.ids import encode
 from wsaios.kernel.ports.durable_events import Annotate
 from wsaios.kernel.ports.ledger import QueryResult, RecordsByKey
 from wsaios.scheduler.core.durable.store import Store
@@ -39,8 +40,8 @@ class ChatMetadata:
 
     def _merge(self, event: Annotate, collection: str, key: str, owner: QueryResult, stored: QueryResult) -> None:
         if not owner.records:
-            unknown = ("turn", "the chat has no such turn") if event.task else ("chat", "it has no messages")
-            self._table.reply(event.token, error=InvalidInput(*unknown))
+            unknown = UnknownTask(encode(event.task)) if event.task else InvalidInput("chat", "it has no messages")
+            self._table.reply(event.token, error=unknown)
             return
         values = [value for _, value in self._store.records_in(stored, collection, event.task, key)]
         try:

@@ -1,16 +1,15 @@
 """Serve chats to ``useChat``, of the Vercel AI SDK. Your own server passes the browser's requests on."""
 
-from typing import Final
+from typing import Any, Final
 
 from starlette.responses import Response
 
 from wsaios.definitions.chats import check_chat, check_turn
 from wsaios.kernel.chats.turns import MEDIA_TYPES
-from wsaios.sdk.chats import ChatAddress
-from wsaios.sdk.use_chat.posts import MAX_BODY_BYTES
-from wsaios.sdk.use_chat.stream import HEADERS
-from wsaios.sdk.use_chat.view import View
-from wsaios.sdk.use_chat.web import respond
+from wsaios.scheduler.api.chat_ui.endpoint import respond
+from wsaios.scheduler.api.chat_ui.posts import MAX_BODY_BYTES
+from wsaios.scheduler.api.chat_ui.view import View
+from wsaios.scheduler.api.chats import ChatAddress
 from wsaios.server.access.identity import Role
 from wsaios.server.rest import event_stream
 from wsaios.server.rest.models import MaxCost
@@ -45,15 +44,18 @@ async def send_ui_message(
     The stream has the arguments and results of the tools in `show`. Only those in `approve` can be approved.
     """
     options = {} if max_cost is None else {"max_cost": max_cost}
+    address = _address(call, tenant, chat)._replace(handler=handler, options=options)
     check_turn(handler, options)
     call.gateway.catalog.check(handler, {"chat": chat})
-    address = _address(call, tenant, chat)._replace(handler=handler, options=options)
     body = await call.held.read(call.request, MAX_BODY_BYTES)
     return await _respond(call, address, View(show, approve, reasoning), body)
 
 
 @routes.add(
-    "GET", "/chats/{chat:path}/ui", Role.SUBMITTER, produces=dict.fromkeys(("application/json", *MEDIA_TYPES), bytes)
+    "GET",
+    "/chats/{chat:path}/ui",
+    Role.SUBMITTER,
+    produces={"application/json": list[dict[str, Any]], **dict.fromkeys(MEDIA_TYPES, bytes)},
 )
 async def list_ui_messages(
     call: Call,
@@ -88,11 +90,13 @@ async def resume_ui_stream(
 
 
 def _address(call: Call, tenant: str, chat: str) -> ChatAddress:
-    check_chat(tenant, chat)
+    check_chat(call.guard.tenant_filter(tenant), chat)
     # The shared readers bypass the guard, but a turn's text is only read once the guard has returned that turn.
     return ChatAddress(call.guard.ask, call.gateway.texts, tenant, chat, "", {})
 
 
 async def _respond(call: Call, chat: ChatAddress, view: View, body: bytes = b"") -> Response:
-    answer = await respond(chat, view, call.request, body)
-    return answer if isinstance(answer, Response) else event_stream.stream_of(call, answer, HEADERS)
+    reply = await respond(chat, view, call.request.scope, body)
+    if isinstance(reply.content, bytes):
+        return Response(reply.content, reply.status, reply.headers)
+    return event_stream.stream_of(call, reply.content, reply.headers)

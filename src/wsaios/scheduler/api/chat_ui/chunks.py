@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from wsaios.sdk.use_chat.view import DENIED, REQUESTED, RESPONDED, RUNNING, UiPart
+from wsaios.scheduler.api.chat_ui.view import DENIED, REQUESTED, RESPONDED, RUNNING, UiPart
 
 Chunk = dict[str, Any]
 

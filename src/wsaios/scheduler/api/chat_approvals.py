@@ -8,8 +8,7 @@ from wsaios.kernel.functions.durable import approves
 from wsaios.kernel.functions.tool_approvals import edits_in
 from wsaios.kernel.ids import decode
 from wsaios.scheduler.api.chats import Ask, find_turn
-from wsaios.scheduler.requests import TaskSteps
-from wsaios.sdk.task_signals import signal_request
+from wsaios.scheduler.requests import SignalTask, TaskSteps
 
 
 def call_in(turn: ChatTurn, call_id: str) -> ToolCall | None:
@@ -17,7 +16,7 @@ def call_in(turn: ChatTurn, call_id: str) -> ToolCall | None:
     return next((call for call in turn.calls if call.id == call_id), None)
 
 
-async def approve_call(ask: Ask, tenant: str, chat: str, call_id: str, answer: object) -> None:
+async def approve_call(ask: Ask, tenant: str, chat: str, call_id: str, answer: SignalTask) -> None:
     """Find a call in a chat, and answer it as `answer_call` does."""
     turn = await find_turn(ask, tenant, chat, lambda turn: call_in(turn, call_id) is not None)
     if turn is None or (call := call_in(turn, call_id)) is None:
@@ -25,8 +24,10 @@ async def approve_call(ask: Ask, tenant: str, chat: str, call_id: str, answer: o
     await answer_call(ask, turn, call, answer)
 
 
-async def answer_call(ask: Ask, turn: ChatTurn, call: ToolCall, answer: object) -> None:
+async def answer_call(ask: Ask, turn: ChatTurn, call: ToolCall, answer: SignalTask) -> None:
     """Send the event that a call waits for. Repeating the answer that it has does nothing.
+
+    `answer` has the event's data and sender. Its task and its name are filled in here.
 
     Raises:
         NotPossible: the call has another answer, or no longer waits.
@@ -39,12 +40,12 @@ async def answer_call(ask: Ask, turn: ChatTurn, call: ToolCall, answer: object) 
     name = scope + separator + call.event
     wait = next((step for step in await ask(TaskSteps(task)) if step.name == name), None)
     if wait is not None and wait.state == "succeeded":
-        if approves(wait.result) != approves(answer) or edits_in(wait.result) != edits_in(answer):
+        if approves(wait.result) != approves(answer.data) or edits_in(wait.result) != edits_in(answer.data):
             raise _refusal(call.id, "already answered otherwise")
         return
     if call.state != "asked" or turn.state != OPEN:
         raise _refusal(call.id, "no longer waiting")
-    request = signal_request(task, call.event, answer, f"approve:{call.id}")
+    request = replace(answer, task=task, event=call.event, key=f"approve:{call.id}")
     # A call is in its chat a moment before it waits. An event that arrives in between is kept for it.
     if wait is not None:
         request = replace(request, event=wait.name, since=wait.started_at)

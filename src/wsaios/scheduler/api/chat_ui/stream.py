@@ -10,10 +10,9 @@ from wsaios.kernel.chats.turns import OPEN, ChatTurn
 from wsaios.kernel.costs.usage import QUOTA_USED_UP
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.ids import encode
-from wsaios.scheduler.api.chats import turn_of
-from wsaios.sdk.chats import ChatAddress
-from wsaios.sdk.use_chat.chunks import BrowserMessage, Chunk
-from wsaios.sdk.use_chat.view import View, has_question, metadata_of
+from wsaios.scheduler.api.chat_ui.chunks import BrowserMessage, Chunk
+from wsaios.scheduler.api.chat_ui.view import View, has_question, metadata_of
+from wsaios.scheduler.api.chats import ChatAddress, turn_of
 
 HEADERS: Final = {"x-vercel-ai-ui-message-stream": "v1", "X-Accel-Buffering": "no", "Cache-Control": "no-store"}
 DIGESTS: Final = "digests"

@@ -15,13 +15,12 @@ from wsaios.kernel.chats.turns import ChatFile, ChatTurn, NewMessage
 from wsaios.kernel.codec.text import storable
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible
 from wsaios.kernel.ids import decode
-from wsaios.scheduler.api.chats import find_turn, read_file, turn_of, upload_files
-from wsaios.scheduler.requests import SendMessage
-from wsaios.sdk.chat_approvals import answer_call, call_in
-from wsaios.sdk.chats import ChatAddress
-from wsaios.sdk.use_chat.chunks import BrowserMessage
-from wsaios.sdk.use_chat.stream import turn_events
-from wsaios.sdk.use_chat.view import MESSAGE_ID, RESPONDED, View, message_id_of
+from wsaios.scheduler.api.chat_approvals import answer_call, call_in
+from wsaios.scheduler.api.chat_ui.chunks import BrowserMessage
+from wsaios.scheduler.api.chat_ui.stream import turn_events
+from wsaios.scheduler.api.chat_ui.view import MESSAGE_ID, RESPONDED, View, message_id_of
+from wsaios.scheduler.api.chats import ChatAddress, find_turn, read_file, turn_of, upload_files
+from wsaios.scheduler.requests import SendMessage, SignalTask
 
 MAX_BODY_BYTES: Final = 64 << 20
 """By default, useChat posts the whole chat, with every file that was sent since the page was loaded."""
@@ -158,7 +157,7 @@ async def _answer_approvals(chat: ChatAddress, view: View, message: _Message) ->
             answer["reason"] = storable(approval.reason[:_MAX_REASON_CHARS])
         # If staff have decided first, or the turn was stopped, the stream shows what has become of the call.
         with suppress(NotPossible):
-            await answer_call(chat.ask, turn, call, answer)
+            await answer_call(chat.ask, turn, call, SignalTask(0, "", answer, sender="use_chat"))
         answers[call.id] = answer["approved"]
     return answers
 
