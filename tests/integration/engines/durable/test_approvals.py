@@ -36,7 +36,8 @@ async def across_a_deploy(scheduler, function, *, restarts_before_answer=False):
         if next(starts):
             return await function(context, True)
         old_code = asyncio.create_task(function(context, False))
-        await deploy.wait()
+        # The timer keeps the function from being suspended before the deploy.
+        await asyncio.wait_for(deploy.wait(), LIMIT_S)
         if not restarts_before_answer:
             await old_code
         raise RetryAfter(0)
@@ -281,7 +282,7 @@ class Refund:
             self._deployed.clear()
             code = asyncio.create_task(function(context))
             deploy = asyncio.create_task(self._deployed.wait())
-            await asyncio.wait([code, deploy], return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait([code, deploy], timeout=LIMIT_S, return_when=asyncio.FIRST_COMPLETED)
             deploy.cancel()
             if code.done():
                 return code.result()

@@ -4,9 +4,12 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from typer.testing import CliRunner
 
 from tests.integration.engines.durable.conftest import LIMIT_S
 from wsaios import Context, errors
+from wsaios.cli.batch.commands import batch as batch_commands
+from wsaios.cli.task.commands import task as task_commands
 
 QUICK_RETRIES = {"max_attempts": 3, "backoff_initial_s": 0.001}
 
@@ -129,3 +132,21 @@ async def test_other_failures_need_no_option(scheduler, shop, before):
     await scheduler.replay(task.id)
     await task.result(LIMIT_S)
     assert shop.effects.count("ship") == 1
+
+
+async def test_the_commands_take_the_answer(scheduler, shop):
+    async def run(app, *words):
+        return await asyncio.to_thread(CliRunner().invoke, app, ["replay", *words, "--ledger", scheduler.url])
+
+    shop.failures_left = 2
+    task = await failed(scheduler, "order")
+    batch = await scheduler.submit_many("order", [{}])
+    await batch.wait(LIMIT_S)
+    assert "pass --keep-steps; to start over, pass --from" in (await run(task_commands, task.id)).stderr
+    assert "skipped 1 task that went on" in (await run(batch_commands, batch.id)).stdout
+    shop.effects.clear()
+    await run(task_commands, task.id, "--from", "ship", "--from", "charge")
+    await task.result(LIMIT_S)
+    await run(batch_commands, batch.id, "--keep-steps")
+    await batch.wait(LIMIT_S)
+    assert shop.effects == ["charge", "ship", "ship"]
