@@ -206,7 +206,7 @@ def test_an_export_has_the_rows_that_its_batch_had(command):
     with wsaios.Client() as client:
         view = client.batch_status(batch)
     of_release_8 = replace(view, rows=2, meta=view.meta | {"reading": {"adjusted": ["empty"]}})
-    assert [row["column 1"] for _, row in OriginalInput(of_release_8).rows()] == ["charged twice", "crushed"]
+    assert [row["column 1"] for _, row, _ in OriginalInput(of_release_8).rows()] == ["charged twice", "crushed"]
 
 
 def test_the_empty_rows_of_a_workbook_are_not_examined(monkeypatch):
