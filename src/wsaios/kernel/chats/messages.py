@@ -8,9 +8,12 @@ FILE_WAS_HERE: Final = "(A file was here, and is no longer shown.)"
 
 
 def items_of(arguments: Item) -> list[Item]:
-    """Return the messages in the arguments of a model's task, or none if they have an unknown form."""
+    """Return the messages in the arguments of a model's task, or none if they have an unknown form.
+
+    A prompt counts as one message.
+    """
     body = arguments.get("body", arguments)
-    items = body.get("messages") or body.get("input") if isinstance(body, dict) else None
+    items = body.get("messages") or body.get("input") or body.get("prompt") if isinstance(body, dict) else None
     if isinstance(items, str):
         return [{"role": "user", "content": items}]
     return items if isinstance(items, list) and all(isinstance(item, dict) for item in items) else []

@@ -5,7 +5,7 @@ import json
 from tests.acceptance.model_service import chat as say_text
 from tests.acceptance.model_service import error
 from tests.integration.sdk.agents.helpers import failure_of
-from tests.integration.sdk.chats.agent_loop import answer, chat_with, lines_in, run_loop
+from tests.integration.sdk.chats.agent_loop import answer, chat_with, lines_in
 from tests.integration.sdk.chats.shop import say
 from wsaios import Context, RetryAfter
 
@@ -99,12 +99,13 @@ async def test_a_long_result_is_cut(scheduler, service):
 
 
 async def test_a_reworded_history_that_is_too_long_fails_one_turn(scheduler, service):
-    async def as_one_message(messages, run):
-        transcript = " / ".join(message["content"] for message in messages[1:])
-        return await run_loop([messages[0], {"role": "user", "content": transcript}], run)
+    async def reply(context: Context, chat: str):
+        transcript = " / ".join(message["content"] for message in await context.history("chat_completions"))
+        return await context.call("answer", "model/chat", {"system": "Be brief", "prompt": transcript})
 
     limit_to(service, 4500)
-    chat = chat_with(scheduler, loop=as_one_message)
+    scheduler.add_handler("reply", reply)
+    chat = scheduler.chat("reply", "T-1")
     for text in "abcd":
         await say(chat, text * 1000)
     await failure_of(await chat.send("e" * 1000))
