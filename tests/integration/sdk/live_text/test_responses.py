@@ -1,9 +1,10 @@
 """``context.call(…, stream=True)`` with a whole request to a server's own Responses API."""
 
+import asyncio
+import json
+
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
-
-from tests.integration.sdk.live_text.screen import Screen
 
 REQUEST = {"url": "/v1/responses", "body": {"instructions": "The code is 4711.", "input": "Where is my lamp?"}}
 THOUGHT = {"type": "reasoning", "id": "rs_1", "summary": [{"type": "summary_text", "text": "Hide 4711."}]}
@@ -23,16 +24,29 @@ RESPONSE = {
 }
 
 
-async def test_the_request_is_not_streamed_and_readers_get_only_its_text(scheduler):
-    streamed = []
+async def test_readers_get_only_the_text_while_the_model_writes_it(scheduler):
+    has_read = asyncio.Event()
 
     async def answer(request):
-        streamed.append((await request.json()).get("stream", False))
-        return web.json_response(RESPONSE)
+        async def send(kind, **fields):
+            await response.write(f"data: {json.dumps({'type': f'response.{kind}', **fields})}\n\n".encode())
+
+        assert (await request.json())["stream"]
+        response = web.StreamResponse(headers={"content-type": "text/event-stream"})
+        await response.prepare(request)
+        await send("reasoning_summary_text.delta", delta="Hide 4711.")
+        await send("output_text.delta", delta="On the")
+        await has_read.wait()
+        await send("output_text.delta", delta=" way")
+        await send("completed", response=RESPONSE)
+        return response
 
     async with RawTestServer(answer) as server:
         scheduler.add_model("other", base_url=str(server.make_url("/v1")), responses_api=True)
         task = await scheduler.submit("ask", {"model": "other", "arguments": REQUEST})
-        assert await Screen().read(task.stream()) == {"answer": "On the way"}
+        texts = []
+        async for piece in task.stream():
+            texts.append(piece.text)
+            has_read.set()
+        assert texts == ["On the", " way"]
         assert await task.result() == RESPONSE
-    assert streamed == [False]
