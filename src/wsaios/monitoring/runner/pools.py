@@ -87,7 +87,8 @@ class ProcessPool(Pool):
     def check(self, path: str, options: ScaleConfig) -> None:
         """Require a maximum above the lane's own size."""
         super().check(path, options)
-        if self._wiring.remote is not None and self._spec.name in self._wiring.remote.shared.lanes:
+        remote = self._wiring.remote
+        if remote is not None and self._spec.name in remote.shared.lanes and not remote.shared.runs_in_leader:
             raise InvalidInput(path, "workers of an application do not scale their lanes; start more workers instead")
         if (options.most or 0) < self._least:
             raise InvalidInput(f"{path}.most", f"must be at least {self._least}, the lane's number of workers")

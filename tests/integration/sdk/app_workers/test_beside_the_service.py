@@ -230,10 +230,14 @@ def test_a_served_application_runs_handlers_in_its_own_process_until_a_worker_jo
     service = start(site, "serve", "--port", 0, "--app", APP)
     assert site.run("process_id") == service.pid
     assert site.client.workers().items == []
+    api = api_of(site, service)
+    # The alert on a lane without workers would fire.
+    assert "wsaios_workers{" not in api.get(api.base_url.join("/metrics")).raise_for_status().text
     early = site.hold("hold_async", "early", 4)
 
     worker = site.copy()
     site.workers(2)
+    assert 'wsaios_workers{lane="default",state="active"} 2' in api.get(api.base_url.join("/metrics")).text
     late = site.hold("hold_async", "late", 4)
     assert set(site.release("early", early)) == {service.pid}
     late += site.hold("hold_async", "later", 4)
