@@ -8,8 +8,7 @@ import operator
 from collections.abc import Iterator, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any, Final
-from uuid import UUID
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -26,12 +25,13 @@ _TYPES: Final = {
     "array": ({list}, "a list"),
     "object": ({dict}, "an object"),
 }
+_UUID: Final = Annotated[str, msgspec.Meta(pattern=r"(?i)\A[0-9a-f]{8}(-?)(?:[0-9a-f]{4}\1){3}[0-9a-f]{12}\Z")]
 _FORMATS: Final = {
     "date": (date, "2026-03-05"),
     "date-time": (datetime, "2026-03-05T09:30:00Z"),
     "time": (time, "09:30:00"),
     "duration": (timedelta, "PT90S"),
-    "uuid": (UUID, "123e4567-e89b-12d3-a456-426614174000"),
+    "uuid": (_UUID, "123e4567-e89b-12d3-a456-426614174000"),
 }
 _BOUNDS: Final = {
     "minimum": (operator.ge, "must be at least {}"),
@@ -127,7 +127,7 @@ def _is_among(value: Any, choices: list[Any]) -> bool:
     return any(type(choice) is type(value) and choice == value for choice in with_whole_numbers(choices))
 
 
-def _converts(value: Any, kind: type) -> bool:
+def _converts(value: Any, kind: Any) -> bool:
     try:
         msgspec.convert(value, kind)
     except msgspec.ValidationError:
