@@ -156,6 +156,7 @@ def test_a_message_replaces_a_turn_and_metadata_is_merged(http):
 
     (turn,) = turns(http, "c")
     assert (turn["text"], turn["replaced"][0]["metadata"]) == ("Hello", {"page": "cart", "vote": -1})
+    assert turn["replaced"][0]["usage"]["cost"] == 0.07
     assert ok(http.get("/chats"))["items"][0]["metadata"] == {"title": "Lamp"}
     problem(post(http, "other", "Hi", replace=first), 422)
     problem(post(http, "c", "Hi", replace="first"), 422)
