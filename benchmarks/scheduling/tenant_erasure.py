@@ -28,7 +28,7 @@ _OTHER_TENANTS: Final = 50
 _ROUNDS: Final = 9
 _ID_STEP: Final = join(600_000, 0, 0)
 """Each copy's ids are ten minutes older than those of the one before."""
-_COPIED_COLUMNS: Final = {
+COPIED_COLUMNS: Final = {
     "outcome": "fence, state, shard, ended_us, key, expires_us, codec, failure, body, result",
     "payload": "codec, data",
 }
@@ -59,9 +59,14 @@ async def _fill(url: str, tasks: int) -> None:
     script = "".join(
         f"{numbers} INSERT INTO {table} (id, {columns}) "  # noqa: S608  # constants only
         f"SELECT id - n * {_ID_STEP}, {columns} FROM copy CROSS JOIN {table} ORDER BY 1;"
-        for table, columns in _COPIED_COLUMNS.items()
+        for table, columns in COPIED_COLUMNS.items()
     )
     script += f"UPDATE shard SET tasks = tasks * {copies};"  # noqa: S608  # a number
+    await run_script(url, script)
+
+
+async def run_script(url: str, script: str) -> None:
+    """Run SQL on a ledger that no scheduler has open."""
     if url.startswith("sqlite"):
         with closing(apsw.Connection(url.removeprefix("sqlite:///"))) as database:
             database.execute(script)

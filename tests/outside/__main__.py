@@ -145,7 +145,7 @@ def main():
     for name in [each for each in os.environ if each.startswith(_FOREIGN) or each.lower().endswith("_proxy")]:
         del os.environ[name]
     from tests.outside.agent_libraries import agent_problems  # noqa: PLC0415  # slow to import
-    from tests.outside.stored_chat import stored_chat_problems  # noqa: PLC0415  # slow to import
+    from tests.outside.stored_chat import long_chat_problems, stored_chat_problems  # noqa: PLC0415  # slow to import
 
     problems = []
     for name in [arguments.server] if arguments.server else SERVERS:
@@ -157,6 +157,7 @@ def main():
             found += agent_problems(name, folder / "agents", url)
             if name == "llama.cpp":  # only that server gets a chat template with tools
                 found += stored_chat_problems(folder, url)
+                found += long_chat_problems(folder / "long")
             found += own_server_problems(name, folder / "own", url)
             found += suite_problems(langchain_results(name, folder, url, whole=arguments.all))
         problems += [f"{name}: {each}" for each in found]

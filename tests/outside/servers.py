@@ -51,12 +51,12 @@ def _obtain(what, command):
 
 
 @contextmanager
-def llama_cpp(folder, slots=1, port=None):
+def llama_cpp(folder, slots=1, port=None, window_tokens=4096):
     """Yield the base URL of a server with one thread, which always answers with the likeliest token."""
     port = port or free_port()
     command = [_program(_LLAMA, "llama-server"), "-m", _GGUF, "--alias", MODEL, "--host", "127.0.0.1", "--port", port]
-    command += ["-t", 1, "-np", slots, "-c", 4096, "--seed", 1, "--temp", 0, "--cache-ram", 512, "--no-webui"]
-    command += ["--chat-template-file", HERE / "tools.jinja"]
+    command += ["-t", 1, "-np", slots, "-c", window_tokens, "--seed", 1, "--temp", 0, "--cache-ram", 512]
+    command += ["--no-webui", "--chat-template-file", HERE / "tools.jinja"]
     with _running(command, {}, folder / "llama.log", f"http://127.0.0.1:{port}/health"):
         yield f"http://127.0.0.1:{port}/v1"
 

@@ -16,6 +16,7 @@ from wsaios.kernel.storage import blobs
 from wsaios.kernel.tasks.task import DEFAULT_TENANT, MODEL, NAME_LENGTH
 
 _NAME_CHARS: Final = NAME_LENGTH - len(order_key_of(""))
+MAX_FILE_NAME_CHARS: Final = 255
 _NAMES_BYTES: Final = 900
 """Leaves room for the rest of a record's key."""
 _REFUSED_OPTIONS: Final = {
@@ -52,7 +53,8 @@ def check_message(message: NewMessage) -> None:
     merged_metadata({}, message.metadata)
     check_file_sizes([file.size_bytes for file in message.files])
     for file in message.files:
-        check_name("the name of a file", file.name)
+        if len(file.name) > MAX_FILE_NAME_CHARS:
+            raise InvalidInput("files", f"a name may have {MAX_FILE_NAME_CHARS} characters")
         if file.media_type not in MEDIA_TYPES or not re.fullmatch(blobs.NAME, file.blob_name):
             raise _unsupported(file.name)
 

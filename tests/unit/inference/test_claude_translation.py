@@ -9,6 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from wsaios.definitions.model_inputs import estimate_arguments_tokens
+from wsaios.inference.anthropic.native import native_conversation
 from wsaios.inference.anthropic.prompt_cache import PromptCache
 from wsaios.inference.anthropic.requests import translate
 from wsaios.inference.anthropic.responses import chat_response
@@ -17,6 +19,7 @@ from wsaios.inference.conversation_memory import ConversationMemory, current_cal
 from wsaios.inference.errors import InvalidRequest
 from wsaios.inference.formats.requests import RESPONSES, as_chat
 from wsaios.inference.formats.responses_api.output import Output
+from wsaios.inference.messages_api.to_chat import chat_request
 from wsaios.inference.serving.conversations import Conversations
 from wsaios.kernel.ports.engine import Attempt
 from wsaios.kernel.ports.model import ApiRequest, ModelInput
@@ -283,3 +286,23 @@ def test_an_enum_has_one_type_and_allows_the_same_values(field, expected):
     schema = {"type": "object", "properties": {"a": field}, "required": ["a"]}
     request = sent("haiku-4-5", response_format={"type": "json_schema", "json_schema": {"schema": schema}})
     assert request["output_config"]["format"]["schema"]["properties"]["a"] == expected
+
+
+PHOTO = {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "AAAA" * 10_000}}
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        PHOTO | {"cache_control": {"type": "ephemeral"}},
+        {"type": "tool_result", "tool_use_id": "toolu_1", "content": [PHOTO]},
+        {"type": "document", "source": {"type": "content", "content": [PHOTO]}},
+    ],
+    ids=["alone", "in a result", "in a document"],
+)
+def test_a_photo_in_claudes_own_format_does_not_count_as_text_and_arrives_unchanged(block):
+    messages = [{"role": "user", "content": [block]}]
+    body = chat_request({"model": "claude", "max_tokens": 9, "messages": messages}, "anthropic:claude").body
+
+    assert estimate_arguments_tokens(json.dumps(body).encode()) < 200
+    assert native_conversation(body["messages"]) == ([], messages)

@@ -4,9 +4,9 @@ import re
 from typing import Any, Final
 
 from wsaios.definitions.credentials import without_credentials
-from wsaios.kernel.storage.blobs import MEDIA_TYPE, NAME, size_of
+from wsaios.kernel.storage.blobs import DATA_URL_HEAD, MEDIA_TYPE, NAME, size_of
 
-_REFERENCE: Final = re.compile(rf"wsaios-blob:({NAME}):({MEDIA_TYPE})")
+_REFERENCE: Final = re.compile(rf"(?:{DATA_URL_HEAD})?wsaios-blob:({NAME}):({MEDIA_TYPE})")
 _DATA_URL: Final = re.compile(r"data:([^,;]{0,200})[^,]{0,200};base64,")
 _ENCODED_FIELDS: Final = frozenset({"data", "file_data"})
 _SHOWN_CHARS: Final = 200

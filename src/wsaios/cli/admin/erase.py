@@ -1,16 +1,15 @@
 """``wsaios erase``: delete all that a tenant has, or a task with all that it has started."""
 
-import sys
 from typing import Annotated
 
 import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.confirmation import confirm
 from wsaios.cli.terminal.output import plain, print_json, print_lines
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.erasure.erasures import Erased
-from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.reports.views import amount
 
 
@@ -40,14 +39,8 @@ def erase(
                 print_lines([f"would erase {_describe_counts(counted)}"])
             if dry_run:
                 return
-            _confirm(f"Permanently erase {task or f'the tenant {tenant!r}'} ({_describe_counts(counted)})?")
+            confirm(f"erase {task or f'the tenant {tenant!r}'} ({_describe_counts(counted)})")
         _print_report(client.erase(tenant=tenant, task=task), ledger, as_json=as_json)
-
-
-def _confirm(question: str) -> None:
-    if not sys.stdin.isatty():
-        raise InvalidInput("--yes", "an erasure can't be undone; pass --yes to confirm it without a terminal")
-    typer.confirm(question, abort=True, err=True)
 
 
 def _describe_counts(report: Erased) -> str:

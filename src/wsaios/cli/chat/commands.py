@@ -2,13 +2,15 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from wsaios.cli.common.connect import open_client
 from wsaios.cli.common.errors import reporting_errors
 from wsaios.cli.common.options import JsonOption, LedgerOption
+from wsaios.cli.terminal.confirmation import confirm
 from wsaios.cli.terminal.output import print_json, print_lines, print_result, printable, table
 from wsaios.cli.terminal.streams import print_stderr
 from wsaios.kernel.errors import InvalidInput
@@ -17,6 +19,7 @@ from wsaios.kernel.reports.views import amount
 if TYPE_CHECKING:
     from wsaios.scheduler.api.chats import Ask
 
+_MAX_DAYS: Final = 36_500
 chat = typer.Typer(name="chat", help="List, show, export and delete chats.", no_args_is_help=True)
 ChatArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of a chat.")]
 TenantOption = Annotated[
@@ -98,16 +101,61 @@ def export(
 
 @chat.command()
 def delete(
-    name: ChatArgument, *, tenant: TenantOption = "", ledger: LedgerOption = None, as_json: JsonOption = False
+    name: Annotated[str | None, typer.Argument(metavar="[NAME]", help="The name of a chat.")] = None,
+    *,
+    older_than_days: Annotated[
+        float | None,
+        typer.Option("--older-than", metavar="DAYS", help="Delete all chats that have had no message for this long."),
+    ] = None,
+    tenant: Annotated[
+        str,
+        typer.Option(
+            "--tenant",
+            metavar="NAME",
+            help="The chat's tenant. Default: your own, or with --older-than all that you can see.",
+            show_default=False,
+        ),
+    ] = "",
+    yes: Annotated[bool, typer.Option("--yes", help="Don't ask before deleting with --older-than.")] = False,
+    ledger: LedgerOption = None,
+    as_json: JsonOption = False,
 ) -> None:
-    """Stop a chat, and permanently delete its turns and files."""
+    """Stop a chat, or all old ones, and permanently delete the turns and files."""
     from wsaios.scheduler.requests import DeleteChat
 
     with reporting_errors(as_json=as_json):
+        if (name is None) == (older_than_days is None):
+            raise InvalidInput("NAME", "pass either the name of a chat or --older-than")
+        if name is None:
+            _delete_old_chats(older_than_days, tenant, ledger, yes=yes, as_json=as_json)
+            return
         if not (count := _with_client(ledger, lambda ask: ask(DeleteChat(tenant, name)))):
             raise _unknown(name, tenant)
     line = printable(f"{name}: deleted with {amount(count, 'turn')}")
     print_result({"chat": name, "deleted": count}, [line], as_json=as_json)
+
+
+def _delete_old_chats(given_days: float | None, tenant: str, ledger: str | None, *, yes: bool, as_json: bool) -> None:
+    from wsaios.definitions.calls import seconds
+    from wsaios.kernel.ids import decode
+    from wsaios.scheduler.api.chats import all_chats
+    from wsaios.scheduler.requests import DeleteChat
+
+    days = seconds("--older-than", given_days, 0, _MAX_DAYS, what="number of days")
+    before = datetime.now(UTC) - timedelta(days=days)
+    chats = _with_client(ledger, lambda ask: all_chats(ask, tenant))
+    old = [info for info in chats if info.last_sent_at < before]
+    if old and not yes:
+        tenants = amount(len({info.tenant for info in old}), "tenant")
+        confirm(f"delete {len(old):,} of {amount(len(chats), 'chat')}, which belong to {tenants}")
+
+    async def delete_each(ask: Ask) -> list[int]:
+        # A chat that has got a message since it was listed stays.
+        return [await ask(DeleteChat(info.tenant, info.name, decode(info.last_task))) for info in old]
+
+    turns = list(filter(None, _with_client(ledger, delete_each)))
+    line = f"deleted {amount(len(turns), 'chat')} with {amount(sum(turns), 'turn')}"
+    print_result({"chats": len(turns), "turns": sum(turns)}, [line], as_json=as_json)
 
 
 def _with_client[T](ledger: str | None, work: Callable[[Ask], Awaitable[T]]) -> T:

@@ -9,7 +9,7 @@ from wsaios.kernel.storage import blobs
 
 _MODALITIES: Final = ("image", "audio", "video")
 _MAX_DEPTH: Final = 50
-_BLOB: Final = re.compile(rf"wsaios-blob:({blobs.NAME}):({blobs.MEDIA_TYPE})")
+_BLOB: Final = re.compile(rf"(?:{blobs.DATA_URL_HEAD})?wsaios-blob:({blobs.NAME}):({blobs.MEDIA_TYPE})")
 _DATA_URL: Final = re.compile(r"data:([^,\s]{0,200});base64,")
 _SECRET_IN_URL: Final = re.compile(r"(?<=://)[^/?#]*(?=@)|(?<=\?).+")
 _URL_FIELDS: Final = {

@@ -49,6 +49,11 @@ class RequestCutter:
         self._messages = _PieceCache(_message_pieces)
         self._settings = _PieceCache(_settings_pieces)
 
+    def clear(self) -> None:
+        """Empty the cache, which doesn't know whose messages it has."""
+        self._messages.clear()
+        self._settings.clear()
+
     def cut(self, handler: str, arguments: dict[str, Any], *, has_stages: bool) -> CutRequest | None:
         """Cut the arguments of a model's task. Return None if they are nested too deeply."""
         spec = self._specs.get(handler)
@@ -98,10 +103,13 @@ class _PieceCache:
         self._by_json: dict[bytes, list[Piece]] = {}
         self._size_bytes = 0
 
+    def clear(self) -> None:
+        self._by_json.clear()
+        self._size_bytes = 0
+
     def pieces_of(self, values: list[Any]) -> list[Piece]:
         if self._size_bytes > _CACHE_BYTES:
-            self._by_json.clear()
-            self._size_bytes = 0
+            self.clear()
         pieces: list[Piece] = []
         for value in values:
             encoded = msgspec.json.encode(value)

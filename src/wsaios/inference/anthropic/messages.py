@@ -2,6 +2,7 @@
 
 import re
 from collections import Counter
+from copy import copy
 from typing import Any, Final
 
 import msgspec
@@ -149,12 +150,19 @@ def _file(file: dict[str, Any]) -> Block:
     return block | {"title": file["filename"]} if block["type"] == "document" and file.get("filename") else block
 
 
-def inlined(block: Block) -> Block:
-    """Return a copy of a native block that Claude takes. A stored file arrives as a data URL, which it refuses."""
+def inlined(block: Any) -> Any:
+    """Return a copy of a native block that Claude takes. Attachments arrive as data URLs, which it refuses."""
     match block:
         case {"source": {"type": "url", "url": str(url)}} if url.startswith("data:"):
             return block | _inline(url)
-    return {**block}
+        case {"type": "file", "file": dict(file)}:
+            # LangChain passes this part of a chat message on as it is.
+            return {name: value for name, value in block.items() if name != "file"} | _file(file)
+        case {"content": list(content)}:
+            return block | {"content": list(map(inlined, content))}
+        case {"source": {"content": list()} as source}:
+            return block | {"source": inlined(source)}
+    return copy(block)
 
 
 def _inline(url: str) -> Block:

@@ -95,6 +95,9 @@ class ChatMessages:
             case "document":
                 parts = [*_labels(path, block, "title", "context"), *self._document(path, block)]
                 return parts, ("source", "title", "context", "citations")
+            case "file":
+                # LangChain passes this part of a chat message on as it is.
+                return [{"type": "file", "file": required(f"{path}.file", block.get("file"), dict)}], ("file",)
             case "search_result":
                 content = self._parts(blocks_of(f"{path}.content", block.get("content")))
                 return [*_labels(path, block, "title", "source"), *content], ("title", "source", "content", "citations")

@@ -121,8 +121,23 @@ def _native_messages(system: Blocks, turns: list[Turn], left_out: LeftOut) -> li
         if len(content) < len(blocks):
             left_out.add("the thinking of another model")
         if content:
-            messages.append({"role": role, "content": content})
+            messages.append({"role": role, "content": list(map(_with_data_urls, content))})
     return messages
+
+
+def _with_data_urls(block: Any) -> Any:
+    """Return a block with each attachment as a data URL, which the anthropic backend turns back.
+
+    In that form it is stored once as a blob, and no cap or quota takes it for text.
+    """
+    match block:
+        case {"source": {"type": "base64", "media_type": str(media_type), "data": str(data)}}:
+            return block | {"source": {"type": "url", "url": f"data:{media_type};base64,{data}"}}
+        case {"content": list(content)}:
+            return block | {"content": list(map(_with_data_urls, content))}
+        case {"source": {"content": list()} as source}:
+            return block | {"source": _with_data_urls(source)}
+    return block
 
 
 def _tools(body: dict[str, Any], messages: ChatMessages, left_out: LeftOut) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 In a model's arguments, the string ``wsaios-blob:SHA256:SIZE:KIND`` stands for a blob of the task's own tenant. If
 `KIND` is a media type, it stands for a data URL of that type; if it is ``json``, for the JSON value in the blob.
+The head of a data URL before it makes no difference.
 """
 
 import hashlib
@@ -29,11 +30,14 @@ OF_CALL: Final = "/call"
 JSON: Final = "json"
 MEDIA_TYPE: Final = r"[a-zA-Z0-9.+-]{1,60}/[a-zA-Z0-9.+-]{1,120}"
 NAME: Final = r"[0-9a-f]{64}:[1-9][0-9]{0,8}"
-MARK: Final = b'"wsaios-blob:'
+DATA_URL_HEAD: Final = rf"data:{MEDIA_TYPE};base64,"
+MARK: Final = b"wsaios-blob:"
 """JSON without these bytes has no reference."""
 STORED_RESULT: Final = b"\0"
 """A result in the ledger that starts with this byte, as no JSON does, continues with the key of its blob."""
-_REFERENCE: Final = re.compile(rf'"(?<!\\")wsaios-blob:({NAME}):({JSON}|{MEDIA_TYPE})"(?!:)'.encode())
+_REFERENCE: Final = re.compile(
+    rf'"(?<!\\")(?:{DATA_URL_HEAD})?wsaios-blob:({NAME}):({JSON}|{MEDIA_TYPE})"(?!:)'.encode()
+)
 
 
 class Blob(NamedTuple):
@@ -92,9 +96,14 @@ def resolved(payload: bytes, contents: Mapping[str, bytes]) -> bytes:
     return _REFERENCE.sub(value, payload)
 
 
+def without_url_heads(data: bytes) -> bytes:
+    """Return JSON in which each reference has its shortest form, so that equal requests have equal digests."""
+    return _REFERENCE.sub(rb'"wsaios-blob:\1:\2"', data) if MARK in data else data
+
+
 def without_references(data: bytes) -> bytes:
     """Return JSON in which a string that only looks like a reference, such as a user's message, stays text."""
-    return _REFERENCE.sub(lambda match: match[0].replace(b":", b": ", 1), data)
+    return _REFERENCE.sub(lambda match: match[0].replace(MARK, MARK + b" "), data)
 
 
 def too_large(size_bytes: int, limit_bytes: int) -> str:

@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from wsaios.definitions.chats import check_file_sizes, media_type_of
+from wsaios.definitions.chats import MAX_FILE_NAME_CHARS, check_file_sizes, media_type_of
 from wsaios.kernel.chats.turns import ChatFile, ChatInfo, ChatTurn, decode_turns
+from wsaios.kernel.codec.text import storable
 from wsaios.kernel.ids import decode
 from wsaios.kernel.storage.blobs import Blob
 from wsaios.kernel.storage.chunks import CHUNK_BYTES
@@ -36,7 +37,8 @@ async def upload_files(ask: Ask, tenant: str, contents: Sequence[tuple[str, byte
     for (name, content), media_type in zip(contents, media_types, strict=True):
         blob = await asyncio.to_thread(Blob.of, content)
         await upload_blob(ask, tenant, blob)
-        files.append(ChatFile(name, media_type, len(content), blob.name.partition(":")[0]))
+        stored_name = storable(name)[-MAX_FILE_NAME_CHARS:]
+        files.append(ChatFile(stored_name, media_type, len(content), blob.name.partition(":")[0]))
     return files
 
 

@@ -14,6 +14,7 @@ from wsaios.inference.endpoints.providers import PROVIDERS
 from wsaios.inference.formats.requests import CHAT, EMBEDDINGS, RESPONSES
 from wsaios.inference.messages_api.to_chat import chat_request, check_answerable
 from wsaios.kernel.errors import InvalidInput
+from wsaios.kernel.storage.blobs import without_url_heads
 from wsaios.kernel.tasks.task import ModelSpec
 from wsaios.sdk.agents.credentials import refuse_credentials
 from wsaios.sdk.agents.http_library import httpx
@@ -91,7 +92,7 @@ def read_request(sent: httpx.Request) -> ModelRequest:
         )
         raise InvalidInput("request", reason)
     try:
-        body = msgspec.json.decode(sent.content, type=dict[str, Any])
+        body = msgspec.json.decode(without_url_heads(sent.content), type=dict[str, Any])
     except msgspec.MsgspecError as error:
         raise InvalidInput("request", f"its body is not a JSON object: {error}") from None
     model = body.get("model")

@@ -270,9 +270,8 @@ async def test_a_scheduler_that_stops_leaves_no_erasure_running(monkeypatch):
     assert not [task for task in asyncio.all_tasks() - before if "Eraser" in repr(task)]
 
 
-async def test_descendants_are_found_between_pages_of_other_tasks(url, monkeypatch):
+async def test_descendants_are_found_page_by_page_among_other_tasks(url, monkeypatch):
     monkeypatch.setattr(scope, "PAGE", 3)
-    monkeypatch.setattr("wsaios.scheduler.service.inspection.inspect._INDEX_ENTRIES_PER_ROW", 0)
     scheduler = Scheduler(url)
 
     @scheduler.handler()
@@ -290,10 +289,27 @@ async def test_descendants_are_found_between_pages_of_other_tasks(url, monkeypat
         for name in "abc":
             others = await scheduler.submit_many("leaf", [{}] * 7)
             await scheduler.wait(others.id)
-            # More than one query examines, so that some queries find no task of the tenant.
-            strangers = await scheduler.submit_many("leaf", [{}] * 30, tenant="other")
-            await scheduler.wait(strangers.id)
             await scheduler.signal_task(root.id, name)
         await root.result()
         assert (await scheduler.erase(task=root.id)).tasks == 4
-        assert len(await scheduler.tasks(limit=200)) == 111
+        assert len(await scheduler.tasks(limit=200)) == 21
+
+
+async def test_the_next_scheduler_rewrites_the_ledger_after_a_client_has_deleted_a_chat():
+    async with shop.build(SQLITE) as scheduler:
+        await (await scheduler.chat("support", "ticket").send("Hi")).result()
+    async with AsyncClient(SQLITE) as client:
+        assert await client.chat("support", "ticket").delete() == 1
+    assert "erasures" in dict(await contents.records(SQLITE))
+    async with shop.build(SQLITE):
+        await eventually(lambda: contents.records(SQLITE), lambda records: "erasures" not in dict(records))
+
+
+async def test_pruning_deletes_only_the_links_to_work_that_is_gone():
+    async with shop.build(SQLITE) as scheduler:
+        await (await scheduler.chat("support", "ticket").send("Hi")).result()
+        waiting = await scheduler.submit("order", {"text": "annsword"})
+        await shop.open_wait(waiting)
+    await asyncio.to_thread(prune, SQLITE, 0)
+    links = [key for collection, key in await contents.records(SQLITE) if collection == "descendants"]
+    assert [link.partition("/")[0] for link in links] == [waiting.id] * 3

@@ -4,12 +4,15 @@
 """
 
 import json
+import re
+from base64 import b64encode
 
 import agents
 import pytest
 from anthropic import AsyncAnthropic
 from openai import OpenAI
 
+from tests.acceptance.agents.scenario import reply_with
 from tests.acceptance.model_service import KEY
 from tests.integration.sdk.agents.helpers import async_client
 from tests.integration.sdk.chats import shop
@@ -66,3 +69,30 @@ async def test_the_next_request_has_the_result_of_a_stopped_tool(scheduler, serv
     _, second = service.requests
     assert [line.replace("ship_blocking", "ship") for line in requested_lines(second)] == STOPPED_SHIPMENT
     assert shop.effects == ["begun", "Oslo"]
+
+
+async def like_langchain(context: Context, chat: str) -> str:
+    """Convert a photo as `ChatAnthropic` does, which passes on the other parts as they are."""
+    ((photo, *others),) = [message["content"] for message in await context.history("chat_completions")]
+    media_type, data = re.fullmatch("data:(image/.+);base64,(.+)", photo["image_url"]["url"]).groups()
+    image = {"type": "image", "source": {"type": "base64", "media_type": media_type, "data": data}}
+    create = AsyncAnthropic(http_client=async_http_client()).messages.create
+    with durable(context):
+        await create(model=chat, max_tokens=100, messages=[{"role": "user", "content": [image, *others]}])
+    return "OK"
+
+
+@pytest.mark.parametrize("model, kinds", [("claude", ["image", "document"]), ("chat", ["image_url", "file"])])
+async def test_files_reach_the_model_through_langchains_conversion(scheduler, service, monkeypatch, model, kinds):
+    monkeypatch.setenv("ANTHROPIC_BASE_URL", service.url.removesuffix("/v1"))
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+    scheduler.add_model("claude", backend="anthropic")
+    scheduler.add_handler("support", like_langchain)
+    service.script = lambda request: reply_with(request, None, {})
+    await shop.say(scheduler.chat("support", model), "Look", files=[("a.png", shop.PNG), ("b.pdf", shop.PDF)])
+
+    (request,) = service.requests
+    *parts, _ = request.body["messages"][0]["content"]
+    assert [part["type"] for part in parts] == kinds
+    for part, content in zip(parts, (shop.PNG, shop.PDF), strict=True):
+        assert b64encode(content).decode() in json.dumps(part)

@@ -70,6 +70,24 @@ async def test_files_are_read_back(on_each_database):
     assert [await chat.read_file(turn, file) for file in turn.files] == [PHOTO, PDF]
 
 
+@pytest.mark.parametrize(
+    "name, stored, shown",
+    [
+        ("9.41\u202fAM\n\0.pdf", "9.41\u202fAM\n\0.pdf", "9.41 AM  .pdf"),
+        ("caf\udce9.pdf", "caf\\udce9.pdf", "caf\\udce9.pdf"),
+        ("", "", "file"),
+        ("x" * 300 + ".pdf", "x" * 251 + ".pdf", "x" * 251 + ".pdf"),
+    ],
+    ids=["not printable", "not UTF-8", "empty", "long"],
+)
+async def test_a_file_may_have_any_name(scheduler, name, stored, shown):
+    chat = scheduler.chat("obey", "T-1")
+    await say(chat, "Look", files=[(name, PDF)])
+
+    assert (await chat.turns())[0].files[0].name == stored
+    assert shop.histories[-1][0]["content"][0]["file"]["filename"] == shown
+
+
 async def test_the_oldest_files_give_way_to_a_note_when_a_request_would_be_too_large(scheduler, monkeypatch):
     monkeypatch.setattr(cuts, "MAX_FILES_BYTES", 2 * len(PDF))
     chat = scheduler.chat("obey", "T-1")

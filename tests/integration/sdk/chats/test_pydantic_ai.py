@@ -138,3 +138,17 @@ async def test_files_reach_the_model_and_are_stored_once(scheduler, service, tmp
         "Look",
     )
     assert max(path.stat().st_size for path in tmp_path.glob("work.db*")) < 2 * len(PHOTO)
+
+
+@pytest.mark.regression
+async def test_an_agent_without_durability_gets_its_system_prompt(scheduler, service):
+    agent = Agent(ScheduledModel("chat"), name="support", system_prompt="Promise nothing.")
+
+    async def support(context: Context, chat: str):
+        with pytest.warns(UserWarning, match="without Durability"), durable(context):
+            return (await agent.run(message_history=await history(context))).output
+
+    scheduler.add_handler("support", support)
+    await say(scheduler.chat("support", "T-1"), "Hello")
+
+    assert [message["content"] for message in service.requests[0].body["messages"]] == ["Promise nothing.", "Hello"]

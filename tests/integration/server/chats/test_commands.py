@@ -107,3 +107,14 @@ def test_through_the_service_the_tenant_is_that_of_the_key(served, http, tenant)
     assert "Hello" in runner.invoke(app, ["chat", "show", "c"]).stdout
     assert json.loads(runner.invoke(app, ["chat", "export"]).stdout)["tenant"] == tenant
     assert runner.invoke(app, ["chat", "delete", "c"]).stdout == "c: deleted with 1 turn\n"
+
+
+def test_old_chats_are_counted_and_deleted_once_that_is_confirmed(run, http):
+    for chat in ("a", "a", "b"):
+        ask(http, chat, "Hello")
+    assert run("delete", "--older-than", "1").stdout == "deleted 0 chats with 0 turns\n"
+    for wrong in (["a", "--older-than", "0"], [], ["--older-than", "-1"], ["--older-than", "nan"]):
+        run("delete", *wrong, "--yes", status=2)
+    assert "delete 2 of 2 chats" in run("delete", "--older-than", "0", status=2).stderr
+    assert json.loads(run("delete", "--older-than", "0", "--yes", "--json").stdout) == {"chats": 2, "turns": 3}
+    assert run("list").stdout == "no chats\n"

@@ -1,6 +1,7 @@
 """Plans: the cycles in progress. A plan runs its actions in sequence, or one workflow."""
 
-from collections.abc import Sequence
+import weakref
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import pairwise
 from typing import Any, Final, Protocol
@@ -113,7 +114,7 @@ class Plans:
         self.by_goal: dict[str, GoalPlan] = {}
         self._by_work_id: dict[int, GoalPlan] = {}
         # The effects of the commit under construction, and how many of their finished tasks and runs were processed.
-        self._effects: object = None
+        self._effects: Callable[[], object] = lambda: None  # weak, since effects hold results
         self._tasks_seen = self._runs_seen = 0
 
     def recover(self, facts: Sequence[tuple[str, str, Any]]) -> None:
@@ -149,8 +150,8 @@ class Plans:
     def advance(self) -> None:
         """Continue the plans whose task or run has finished since the last call."""
         effects = self._table.effects
-        if self._effects is not effects:
-            self._effects = effects
+        if self._effects() is not effects:
+            self._effects = weakref.ref(effects)
             self._tasks_seen = 0
             self._runs_seen = 0
         closed = effects.closed[self._tasks_seen :] if self._by_work_id else ()

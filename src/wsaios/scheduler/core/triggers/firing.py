@@ -1,7 +1,8 @@
 """Trigger firing: applies each trigger's overlap policy and tracks when the work that it started finishes."""
 
+import weakref
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -61,7 +62,7 @@ class Firing:
         self._batches: dict[int, str] = {}
         self._runs: dict[int, str] = {}
         # The effects of the commit under construction, and how many of their finished tasks and runs were processed.
-        self._effects: object = None
+        self._effects: Callable[[], object] = lambda: None  # weak, since effects hold results
         self._tasks_seen = self._runs_seen = 0
         self._last_position = 0
         # What each tenant's firings have cost in this core step, and the names of the triggers whose firings wait.
@@ -201,8 +202,8 @@ class Firing:
         """Process the work that finished since the last call. Return whether a queued firing started as a result."""
         effects = self._table.effects
         started = False
-        if effects is not self._effects:
-            self._effects = effects
+        if effects is not self._effects():
+            self._effects = weakref.ref(effects)
             self._tasks_seen = 0
             self._runs_seen = 0
         closed = effects.closed[self._tasks_seen :]

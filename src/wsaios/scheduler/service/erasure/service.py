@@ -30,6 +30,7 @@ from wsaios.scheduler import requests
 from wsaios.scheduler.core.triggers.events import UNDELIVERED
 from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.runtime.prune import Pruning
+from wsaios.scheduler.service.calls.live_texts import LiveTextService
 from wsaios.scheduler.service.chats.reading import last_task
 from wsaios.scheduler.service.erasure.deletion import Deletion, count_files, count_turns
 from wsaios.scheduler.service.erasure.scope import Progress, Scope, names_of
@@ -66,6 +67,7 @@ class Eraser:
         inspector: Inspector,
         pruning: Pruning | None,
         stopper: Stopper,
+        live_texts: LiveTextService,
     ) -> None:
         self._loop = loop
         self._reads = reads
@@ -73,6 +75,7 @@ class Eraser:
         self._inspector = inspector
         self._pruning = pruning
         self._stopper = stopper
+        self._live_texts = live_texts
         self.forgetters: list[Callable[[str, Collection[str] | None], None]] = []
         self._log: Log | None = None
         self._running: set[asyncio.Task[None]] = set()
@@ -118,7 +121,8 @@ class Eraser:
             NotPossible: a turn has yet to stop. The deletion is on record, and a scheduler finishes it.
         """
         tenant = check_chat(request.tenant, request.chat)
-        if not (task := await last_task(self._records, tenant, request.chat)):
+        task = await last_task(self._records, tenant, request.chat)
+        if not task or request.last_task not in {0, task}:
             return 0
         report = await self._erase(Erasure(tenant, task, request.chat))
         if not report.finished:
@@ -244,7 +248,8 @@ class Eraser:
         if not await post(self._loop, lambda token: ForgetErased(token, goals, workflows, events)):
             return "a goal has yet to end its cycle"
         report.workflows += len(workflows)
-        if not await Deletion(scope, report, save, self._reads, self._records, self._pruning).run():
+        deletion = Deletion(scope, report, save, self._reads, self._records, self._pruning, self._live_texts)
+        if not await deletion.run():
             return "there are more tasks to delete"
         await self._pruning.erase(Removal(scope.tenant, leftovers=True), _ROWS)
         return ""

@@ -9,7 +9,7 @@ const SHOWN_CHARS = 20_000;
 /** Describe an attachment by its name, its address, or its type and size. It is never loaded. */
 function attachment(part) {
   const url = text(part.image_url?.url ?? part.file?.file_data ?? part.type ?? part);
-  const stored = /^wsaios-blob:\w+:(\d+):(.+)$/.exec(url);
+  const stored = /^(?:data:[^,]*,)?wsaios-blob:\w+:(\d+):(.+)$/.exec(url);
   // An estimate has the type and the size already, in angle brackets.
   const what = stored
     ? `${stored[2]}, ${number(stored[1] / 1024, 0)} KiB`
