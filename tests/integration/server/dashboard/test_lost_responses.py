@@ -134,7 +134,7 @@ def control_run(http, verb):
     return switch(http, path, verb, lambda: read(http, path)["state"])
 
 
-@sent_by("POST */pause", "POST */resume")
+@sent_by("POST /triggers/*/pause", "POST */pause", "POST */resume")
 def control_trigger(http, verb):
     path = new_trigger(http)
     return switch(http, path, verb, lambda: read(http, path)["state"])
@@ -162,7 +162,7 @@ def replay_batch(http, _):
     return Change(f"{path}/replay?only=failed", after_end(http, path, partial(history, http, row["id"])))
 
 
-@sent_by("POST in run_actions.js")
+@sent_by("POST in run_actions.js", "POST in retry_choice.js")
 def retry_run(http, _):
     path = new_run(http, FAILING_RUN)
     return Change(f"{path}/retry", lambda: finished(http, path)["ended_at"])
@@ -229,7 +229,7 @@ def approve_step(http, _):
     steps = [{"id": "first", **wait}, {"id": "second", "depends_on": ["first"], **wait}]
     path = new_run(http, {"name": "twice", "steps": steps})
     states = lambda: [step["state"] for step in read(http, f"{path}/steps")["items"]]  # noqa: E731
-    return Change(f"{path}/signal", lambda: until(lambda: "waiting" in states()) and states(), {"event": "go"})
+    return Change(f"{path}/signal", lambda: until(lambda: "waiting" in states()) and states(), {"step": "first"})
 
 
 @sent_by("POST */stop*", "DELETE in chats.js")
@@ -246,6 +246,13 @@ def end_chat(http, verb):
     ok(http.post(f"{path}/stop"))
     finished(http, f"/tasks/{turn}")
     return Change(path, partial(count, http, f"{path}/turns"))
+
+
+@sent_by("POST */metadata*")
+def annotate_chat(http, _):
+    name = unique()
+    ok(http.post(f"/chats/{name}/messages", json={"handler": "answer_late", "text": "Hello"}), 201)
+    return Change(f"/chats/{name}/metadata", partial(read, http, f"/chats?name={name}"), {"values": {"title": "Hi"}})
 
 
 @sent_by("POST /keys")
