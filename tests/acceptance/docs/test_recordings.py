@@ -44,7 +44,7 @@ def test_recordings_are_paid_once_unless_the_run_overwrites(service, tmp_path):
     assert difference(next(outcomes)) == ""
     assert [request.path for request in service.requests] == ["/v1/audio/transcriptions"] * 2
     assert difference(next(outcomes)) == ""
-    assert "reusing 2 rows, running 1 row" in next(outcomes).found
+    assert "3 documents" in next(outcomes).found
     assert len(service.requests) == 3
     next(outcomes)
     assert len(service.requests) == 7
