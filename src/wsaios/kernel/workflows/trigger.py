@@ -171,7 +171,7 @@ class TriggerState(msgspec.Struct, omit_defaults=True):
         leaving: Ids of the tasks that the trigger has cancelled and that have not finished yet.
         started_us: When `last` was started; 0 if release 0.6.0 or an earlier one did that.
         usual_us: How long its work is expected to take; 0 until some has finished.
-        application: The application whose code declares it: its ``--app``, or its main script and module.
+        application: The application whose code declares it: its import path, or its main script and module.
         last_role: The `backfill_role` of the last firing.
         history: The latest scheduled times, oldest first. Only the changes since their last snapshot are stored here.
         failed: The latest work that failed, until work for the same time or a later one succeeds.
