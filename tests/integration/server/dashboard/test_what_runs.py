@@ -102,7 +102,7 @@ def test_a_second_click_does_not_pay_another_refund(page, key, http, where, by_c
         click_in_place(page)
     expect(page.get_by_text(f"paid 400 for {first}")).to_be_attached()
     expect(buttons).to_have_count(1)
-    assert first in pointed_text()
+    assert (first in pointed_text(), second in pointed_text()) == (True, False)
     click_in_place(page)
     assert list(waits(http, 1)) == [second]
 
@@ -234,18 +234,25 @@ def test_a_deleted_batch_is_started_again_without_a_remark(page, key, http, tmp_
     fill_form(page, key, tmp_path)
     press(page, "Start batch")
     shows_state(page, "succeeded")
-    page.get_by_label("Format").select_option("parquet")
-    page.get_by_label("With input columns").uncheck()
     page.get_by_role("link", name="Details").click()
-    expect(page.get_by_role("button", name="Delete")).to_be_visible()
-    expect(page.get_by_label("Format")).to_have_value("parquet")
-    expect(page.get_by_label("With input columns")).not_to_be_checked()
     press(page, "Delete")
     expect(page.get_by_text("No batches yet")).to_be_visible()
     page.goto("#/upload")
     press(page, "Start batch")
     shows_state(page, "succeeded")
     assert page.get_by_role("alert").count() == 0
+
+
+def test_the_options_of_a_download_stay_between_tabs(page, key, tmp_path):
+    fill_form(page, key, tmp_path)
+    press(page, "Start batch")
+    shows_state(page, "succeeded")
+    page.get_by_label("Format").select_option("parquet")
+    page.get_by_label("With input columns").uncheck()
+    page.get_by_role("link", name="Details").click()
+    expect(page.get_by_role("button", name="Delete")).to_be_visible()
+    expect(page.get_by_label("Format")).to_have_value("parquet")
+    expect(page.get_by_label("With input columns")).not_to_be_checked()
 
 
 def start_failing(http, kind):
