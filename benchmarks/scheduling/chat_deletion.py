@@ -49,10 +49,11 @@ async def _fill(url: str, turns: int) -> None:
         await _send(scheduler, [f"later{number}" for number in range(_REAL_TURNS)])
     copies = turns // (_ROUNDS + _REAL_TURNS) + 1
     numbers = f"WITH RECURSIVE copy (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copy WHERE n < {copies - 1})"  # noqa: S608
-    new_key = "n || '.' || key" if url.startswith("sqlite") else "(n || '.')::bytea || key"
+    suffix = "n" if url.startswith("sqlite") else "n::text::bytea"
     changed = {table: ("id", f"id + n * {_ID_STEP}", columns) for table, columns in COPIED_COLUMNS.items()}
-    changed["record"] = ("key", new_key, "collection, expires_us, value")
-    changed["idempotency"] = ("key, task", f"{new_key}, task + n * {_ID_STEP}", "tenant, digest, until_us")
+    # Each copy's records get collections of their own, because their keys have the ids of the real turns.
+    changed["record"] = ("collection", f"collection || {suffix}", "key, expires_us, value")
+    changed["idempotency"] = ("key, task", f"key || {suffix}, task + n * {_ID_STEP}", "tenant, digest, until_us")
     script = "".join(
         f"{numbers} INSERT INTO {table} ({names}, {columns}) SELECT {values}, {columns} FROM copy CROSS JOIN {table};"  # noqa: S608
         for table, (names, values, columns) in changed.items()

@@ -83,6 +83,7 @@ def test_no_large_table_is_read_as_a_whole(connection: apsw.Connection, name: st
             "SEARCH answer_entry USING COVERING INDEX answer_by_request (digest=? AND occurrence=? AND batch=?)",
         ),
         ("keys_of", "SEARCH row USING PRIMARY KEY (tenant=? AND key=?)"),
+        ("keys_of_work_erase", "SEARCH idempotency USING INDEX idempotency_by_work (task=?)"),
         ("links_of", "SEARCH link USING PRIMARY KEY (parent=?)"),
         ("links_remove_child", "SEARCH link USING COVERING INDEX link_by_child (child=?)"),
     ],

@@ -123,11 +123,8 @@ DELETE FROM idempotency WHERE tenant = :owner AND key IN (
 
 -- name: keys_of_work_erase
 -- Delete the idempotency keys with which these tasks and runs were submitted. Only such keys have a digest.
--- Parameters: ids: [id, …], limit
-DELETE FROM idempotency WHERE (tenant, key) IN (
-    SELECT tenant, key FROM idempotency INDEXED BY idempotency_by_work
-    WHERE task IN (SELECT value FROM json_each(:ids)) AND digest <> '' LIMIT :limit
-);
+-- Parameters: ids: [id, …]
+DELETE FROM idempotency INDEXED BY idempotency_by_work WHERE task IN (SELECT value FROM json_each(:ids)) AND digest <> '';
 
 -- name: fact_log_erase
 -- Delete the log of all facts but the state's. A fact's present value stays, because the next version follows it.
