@@ -22,7 +22,7 @@ from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.reload.follower import checked_setting
 from wsaios.server.access.caller import is_offered
 from wsaios.server.access.gate import Access
-from wsaios.server.leader_status import leader_status
+from wsaios.server.leaders import leader_status
 from wsaios.server.models import context_window, model_api, online_wait_s, prepare_models
 from wsaios.server.responder import GatewayResponder
 from wsaios.server.rest.activity import Activity

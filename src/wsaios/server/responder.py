@@ -27,7 +27,7 @@ from wsaios.scheduler.requests import (
 )
 from wsaios.sdk.embedded.scheduler import Scheduler, view_of
 from wsaios.sdk.handles import Batch
-from wsaios.server.leader_status import leader_status
+from wsaios.server.leaders import check_request, leader_status
 from wsaios.transport.connect import OpenUpload
 
 _ADMISSION_POLLS: Final = 500
@@ -51,7 +51,7 @@ class GatewayResponder:
     async def ask[A](self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error."""
         if self._scheduler.on_standby:
-            leader_status(self._scheduler).check(request)
+            check_request(leader_status(self._scheduler), request)
         try:
             return await self._answer(request)
         except NoOwner as error:
