@@ -91,6 +91,19 @@ print(*sorted(set(sys.modules) - before))
     assert python(code).split() == ["lazy_loader", "wsaios"]
 
 
+def test_a_scheduler_without_models_loads_no_http_client() -> None:
+    code = """
+import asyncio, sys, wsaios
+
+async def main():
+    async with wsaios.Scheduler("sqlite:///:memory:"):
+        print("aiohttp" in sys.modules)
+
+asyncio.run(main())
+"""
+    assert python(code) == "False"
+
+
 def test_every_public_name_resolves_on_first_use() -> None:
     code = "import wsaios\nfor name in wsaios.__all__: print(name, getattr(wsaios, name) is not None)"
     lines = python(code).splitlines()

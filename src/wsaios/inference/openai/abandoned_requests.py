@@ -1,7 +1,7 @@
 """Notice the unstreamed requests that we give up after sending them. A provider finishes and bills those unseen."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
@@ -9,8 +9,8 @@ from typing import Any, Final
 import aiohttp
 from aiohttp.connector import Connection
 
-on_abandoned: Final[ContextVar[Callable[[], None]]] = ContextVar("on_abandoned", default=lambda: None)
-"""Called for each such request, before its cancellation or timeout is raised."""
+from wsaios.inference.endpoints.failover import on_abandoned
+
 _is_connected: Final = ContextVar("is_connected", default=False)
 
 

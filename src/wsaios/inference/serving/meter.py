@@ -11,9 +11,8 @@ import msgspec
 from msgspec.structs import replace
 
 from wsaios.engines.invoke.usage import Metered, label_notes
-from wsaios.inference.endpoints.failover import on_unanswered
+from wsaios.inference.endpoints.failover import on_abandoned, on_unanswered
 from wsaios.inference.formats.endings import may_be_incomplete
-from wsaios.inference.openai.abandoned_requests import on_abandoned
 from wsaios.inference.openai.errors import ConnectionDropped, ResponseTimeout
 from wsaios.inference.openai.streams.streamed_answer import StreamedAnswer, on_answer_started
 from wsaios.inference.openai.token_counts import counted
