@@ -16,7 +16,7 @@ type Schema = Mapping[str, Any]
 type Subschema = Schema | bool
 
 _MAX_EXACT_FLOAT: Final = 2**53
-_TYPES: Final = {
+_TYPES: Final[dict[str, tuple[set[type], str]]] = {
     "null": ({type(None)}, "null"),
     "boolean": ({bool}, "true or false"),
     "integer": ({int}, "a whole number"),
@@ -26,7 +26,7 @@ _TYPES: Final = {
     "object": ({dict}, "an object"),
 }
 _UUID: Final = Annotated[str, msgspec.Meta(pattern=r"(?i)\A[0-9a-f]{8}(-?)(?:[0-9a-f]{4}\1){3}[0-9a-f]{12}\Z")]
-_FORMATS: Final = {
+_FORMATS: Final[dict[str, tuple[Any, str]]] = {
     "date": (date, "2026-03-05"),
     "date-time": (datetime, "2026-03-05T09:30:00Z"),
     "time": (time, "09:30:00"),
@@ -39,7 +39,7 @@ _BOUNDS: Final = {
     "exclusiveMinimum": (operator.gt, "must be more than {}"),
     "exclusiveMaximum": (operator.lt, "must be less than {}"),
 }
-_LENGTHS: Final = {
+_LENGTHS: Final[dict[type, tuple[str, str]]] = {
     str: ("minLength", "maxLength"),
     list: ("minItems", "maxItems"),
     dict: ("minProperties", "maxProperties"),
