@@ -130,6 +130,18 @@ async def test_by_default_a_browser_gets_no_arguments_results_reasoning_or_metad
     assert summary(answer) == ["SECRET thought", "tool-billing output-available", "SECRET thought", "Done"]
 
 
+@pytest.mark.parametrize("reasoning, shown", [(True, ["Hmm", "It left"]), (False, ["It left"])])
+async def test_live_reasoning_only_reaches_a_browser_that_may_see_it(chat, model, gate, reasoning, shown):
+    model.answer_with([{"reasoning_content": "Hmm"}, "It left", gate])
+    browser = Browser(chat, reasoning=reasoning)
+    await browser.send("Hi")
+    await browser.read(shown)
+    assert browser.message["metadata"]["state"] == "open"
+    gate.set()
+    assert await browser.read() == shown
+    assert ("Hmm" in browser.received) == reasoning
+
+
 async def test_a_result_is_only_shown_as_the_model_has_read_it(chat, model):
     model.answer_with([calls(ship={"city": "Oslo"}, refund={"amount": 4})], ["Done"])
     shop.may_finish.set()
@@ -196,6 +208,16 @@ async def test_each_approval_of_a_turn_is_asked_and_no_part_is_repeated(obedient
     await browser.answer(approved=False)
     assert await browser.read() == ["tool-refund output-available", "tool-refund output-denied", "Done"]
     assert shop.effects == [1]
+
+
+async def test_an_answer_from_a_page_that_has_not_resumed_repeats_no_text(chat, model):
+    model.answer_with(["OK?", calls(refund={"amount": 4})], ["Done"])
+    browser = Browser(chat, approve=["refund"])
+    await browser.send("Hi")
+    await browser.read()
+    _, browser.message = await browser.load()
+    await browser.answer(approved=True)
+    assert await browser.read() == ["OK?", "tool-refund output-available", "Done"]
 
 
 async def test_a_browser_cannot_approve_what_is_for_staff(scheduler, obedient):
@@ -288,7 +310,7 @@ async def test_regenerating_and_editing_replace_a_turn_and_the_later_ones(obedie
 async def test_a_file_is_sent_as_a_data_url_and_comes_back_as_a_link(scheduler, obedient):
     browser = Browser(obedient)
     url = f"data:application/pdf;base64,{b64encode(shop.PDF).decode()}"
-    await browser.send("Look", {"type": "file", "filename": "a b.pdf", "mediaType": "text/html", "url": url})
+    await browser.send("", {"type": "file", "filename": "a b.pdf", "mediaType": "text/html", "url": url})
     await browser.read()
     file = (await browser.load())[0]["parts"][0]
     assert (file["filename"], file["mediaType"]) == ("a b.pdf", "application/pdf")
