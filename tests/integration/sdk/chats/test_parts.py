@@ -44,7 +44,7 @@ async def test_a_turn_is_the_same_live_stored_exported_and_in_the_next_history(s
         *("user: Where?", "assistant: Let me look.", 'call: look_up {"order":"A1"}', 'tool: {"order": "A1"}'),
         *("assistant: Found.", "user: Thanks"),
     ]
-    lines = export_row("ann", "T-1", [turn])["conversation"].splitlines()
+    lines = export_row(*await scheduler.chats(), [turn])["conversation"].splitlines()
     assert [line.split(maxsplit=1)[1] for line in lines] == [
         *("Where?", "Let me look.", 'look_up({"order":"A1"})', '{"order": "A1"}', "Found."),
     ]
