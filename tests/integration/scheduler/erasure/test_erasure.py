@@ -2,6 +2,8 @@
 
 import asyncio
 import threading
+from contextlib import closing
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -9,12 +11,16 @@ from tests.integration.scheduler.erasure import contents, shop
 from tests.integration.server.access.service import started
 from tests.polling import eventually
 from wsaios import AsyncClient, Client, Context, Erased, Scheduler
+from wsaios.kernel.erasure.erasures import Erasure
 from wsaios.kernel.erasure.owners import UNOWNED_ANSWERS
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownTask
+from wsaios.kernel.ids import decode
 from wsaios.kernel.storage.blobs import Blob
 from wsaios.kernel.storage.record import RecordChange
+from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.erasure import scope, service
+from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.blobs import PART_BYTES
 from wsaios.sdk.admin.maintenance import prune
 
@@ -313,3 +319,17 @@ async def test_pruning_deletes_only_the_links_to_work_that_is_gone():
     await asyncio.to_thread(prune, SQLITE, 0)
     links = [key for collection, key in await contents.records(SQLITE) if collection == "descendants"]
     assert [link.partition("/")[0] for link in links] == [waiting.id] * 3
+
+
+async def test_an_erasure_waits_for_a_subtask_that_is_still_in_the_intake(postgres, monkeypatch):
+    url = str(postgres.fresh())
+    async with shop.build(url) as scheduler:
+        root = await scheduler.submit("echo")
+        await root.result()
+    async with AsyncClient(url) as client:
+        waiting = await client.submit("echo")
+        reads = AsyncReads(PostgresLedger(url).reads(), asyncio.to_thread)
+        covered = scope.Scope(scope.Progress(Erasure("default", decode(root.id))), reads, None)
+        monkeypatch.setattr(covered, "_linked", AsyncMock(return_value=[1, decode(root.id), decode(waiting.id)]))
+        with closing(reads.blocking):
+            assert await covered.tasks_in_intake() == [decode(waiting.id)]
