@@ -63,7 +63,8 @@ def page() -> str:
         for table in (each for each in found if each.path[0] == name):
             rows = [(f"`{key.name}`", _type(_schema(key)), _default(key), _text(key.description)) for key in table.keys]
             parts += [f"### `{table.header}`{f' for {table.variant}' * bool(table.variant)}\n"]
-            parts += [f"{_text(table.summary)}\n", _markdown_table(("key", "value", "default", "meaning"), rows)]
+            parts += [f"{_text(text)}\n" for text in (table.summary, table.details) if text]
+            parts.append(_markdown_table(("key", "value", "default", "meaning"), rows))
     variables = [(", ".join(f"`{name}`" for name in names.split()), text) for names, text in VARIABLES.items()]
     return "\n".join([*parts, "## Environment variables\n", _markdown_table(("variable", "meaning"), variables)])
 

@@ -43,6 +43,7 @@ class Table(NamedTuple):
     keys: list[Key]
     repeated: bool = False
     variant: str = ""
+    details: str = ""
 
     @property
     def header(self) -> str:
@@ -98,8 +99,9 @@ def _struct(path: tuple[str, ...], kind: type, default: object = None, without: 
             keys.append(Key(field.name, field.type, value, described[field.name]))
         else:
             raise LookupError(f"describe {field.name} under Attributes: in the docstring of {kind.__name__}")
-    summary = " ".join(inspect.cleandoc(kind.__doc__ or "").partition("\n\n")[0].split())
-    return [Table(path, summary, keys), *inner]
+    prose = inspect.cleandoc(kind.__doc__ or "").partition("\n\nAttributes:")[0]
+    summary, _, details = prose.partition("\n\n")
+    return [Table(path, " ".join(summary.split()), keys, details=details), *inner]
 
 
 def _alert_rule(path: tuple[str, ...]) -> Iterator[Table]:
@@ -126,7 +128,7 @@ def _lanes() -> list[Table]:
     return [
         local._replace(variant="local"),
         remote._replace(variant="celery"),
-        Table(path, "A lane whose tasks run in Ray actors.", ray_keys, variant="ray"),
+        Table(path, "A lane whose tasks run in Ray actors.", ray_keys, variant="ray", details=ray.details),
     ]
 
 

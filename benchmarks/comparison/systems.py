@@ -1,4 +1,4 @@
-"""The systems to compare, each configured as its documentation recommends (see docs/adr/0030-peers.md)."""
+"""The systems to compare, each configured as its documentation recommends (see benchmarks/README.md)."""
 
 from typing import Final, Literal
 

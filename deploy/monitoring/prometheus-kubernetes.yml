@@ -1,3 +1,4 @@
+# Debian's build of Prometheus rejects this file, because it lacks Kubernetes discovery. conda-forge's accepts it.
 # Scrapes port 9420 of every scheduler and worker pod, which needs no key. KEDA takes its value from these metrics.
 # Prometheus needs the right to list and watch pods, and the label wsaios-monitoring=true on its namespace.
 global:

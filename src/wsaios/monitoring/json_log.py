@@ -49,6 +49,10 @@ def use_json_logs(level: int | str = "INFO") -> None:
     This covers the scheduler's own log, `logging`, structlog and warnings, including those of handlers in process
     lanes. It replaces structlog's configuration, and removes the root logger's handlers that write to the console.
 
+    Each object has the fields ``timestamp``, ``level``, ``message`` and ``logger``. It also has ``trace_id``,
+    ``span_id``, ``task`` and ``tenant``, which are null if they do not apply. For a call that processes several rows,
+    ``task`` is the first row. A traceback is in ``exception``, and any fields of your own come last.
+
     Raises:
         InvalidInput: `level` is not a level of `logging`.
     """

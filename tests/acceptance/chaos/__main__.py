@@ -1,6 +1,17 @@
 """Let everything go wrong that can, for as many minutes as are asked for, and say what was lost.
 
 Each scenario gets its share of the minutes, and each is a fresh ledger, with schedulers and a client as processes.
+
+The client submits 100 tasks a second, each of which takes 5 ms. It never resubmits a task, and it logs each
+acknowledgement. Afterwards, the test verifies the ledger with plain SQL and `wsaios ledger check`.
+
+The command exits with status 1 if:
+
+- an acknowledged task has no outcome or two, or a result changed after the client saw it;
+- a task ran again although no leader was killed or replaced;
+- a scheduler exited by itself;
+- work did not resume within 10 s, or reached less than 95 % of its earlier rate. This shows whether the scheduler keeps
+  up with the fixed load, and says nothing about its peak capacity.
 """
 
 import argparse

@@ -21,7 +21,7 @@ WAITS = re.compile(r"(context|blocking)\.(wait_for|sleep)\(|approval=True")
 WAITING = [
     (document, block)
     for document in documents()
-    if document.name not in {*GENERATED, "upgrade.md", "CHANGELOG.md"}
+    if document.name not in {*GENERATED, "CHANGELOG.md"}
     for block in blocks(document)
     if block.language == "python" and WAITS.search(block.text) and "restart_at_waits=True" not in block.text
 ]

@@ -1,4 +1,14 @@
-"""Run seeded sequences of repeated runs against a billing provider: ``python -m tests.acceptance.reruns``."""
+"""Run seeded sequences of repeated runs against a billing provider: ``python -m tests.acceptance.reruns``.
+
+After each step, every row must have the answer to its current request, no request may have been bought twice except in
+the documented cases, and the recorded cost must equal the bill. Every edit must still be in the results file or in a
+copy. A deleted row that no other batch has must be in no file of the ledger, and in no later backup.
+
+A second series, with `--workflows`, has two terminals in one folder, each with its own provider and key. They run
+workflows and batches alone, at the same time and beside `serve`, with Ctrl-C, kills, caps and edits of the definition.
+After each step, only the commands of that step may have bought anything, each on its own server and key, and nothing
+that had an answer.
+"""
 
 import argparse
 import signal

@@ -99,7 +99,7 @@ def test_the_tables_of_the_ledger_are_all_described() -> None:
     folder = files("wsaios.ledger") / "sqlite" / "migrations"
     schema = "".join(entry.read_text("utf-8") for entry in folder.iterdir() if entry.name.endswith(".sql"))
     made = re.findall(r"^CREATE TABLE (\w+)", schema, re.MULTILINE)
-    assert sorted(names(row[0])[0] for row in rows(text("explanation/ledger.md"), "table")) == sorted(made)
+    assert sorted(names(row[0])[0] for row in rows(text("explanation/architecture.md"), "table")) == sorted(made)
 
 
 def test_times_and_bounds_are_those_of_the_code() -> None:
@@ -107,8 +107,10 @@ def test_times_and_bounds_are_those_of_the_code() -> None:
         prose(name) for name in ("explanation/ledger.md", "how-to/use-transactions.md", "explanation/guarantees.md")
     )
     assert f"the retention time ({RETENTION_S / DAY_S:g} days)" in ledger
-    assert f"until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after the task has ended" in ledger
-    assert f"a history of more than {HISTORY_KEPT}" in ledger
+    assert f"until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after the task has ended" in prose(
+        "explanation/architecture.md"
+    )
+    assert f"a history of more than {HISTORY_KEPT}" in prose("explanation/architecture.md")
     assert f"last until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after their task has ended" in crash
     assert f"`grace_s` ({GRACE_S:g}) seconds" in prose("reference/workers.md")
     assert f"`retry_s` ({RETRY_S:g}) seconds" in prose("how-to/use-a-client.md")

@@ -80,6 +80,11 @@ def repair_clock(ledger: LedgerOption = None, *, as_json: JsonOption = False) ->
     """Reset the ledger's time to this machine's clock, after a scheduler ran with its clock set ahead.
 
     Before you run this, stop the scheduler and make sure that the clock is correct.
+
+    Cron triggers and goals carry on from the new time. Retries keep their remaining delay, and so do tasks that were
+    submitted while the clock was wrong and are due within a day. All other tasks keep their original times, so check
+    them with `wsaios task list --state pending`. Work that finished while the clock was wrong is pruned later than
+    usual.
     """
     with reporting_errors(as_json=as_json):
         from wsaios.kernel.reports.views import amount

@@ -42,6 +42,10 @@ class Rule(msgspec.Struct, frozen=True):
 class WebhookConfig(msgspec.Struct, frozen=True):
     """Where notifications of alerts go.
 
+    Each message is a JSON object with ``type``, ``timestamp`` and the alert as ``data``. ``type`` is ``alert.firing``,
+    ``alert.degraded`` or ``alert.resolved``. Use the ``webhook-id`` to recognize duplicates. Failed deliveries are
+    retried for a day, unless the address isn't allowed or the status is a 4xx other than 408, 425 and 429.
+
     Attributes:
         url: The address that each notification is posted to.
         secret_env: The environment variable with the secret that signs notifications.
@@ -55,6 +59,16 @@ class WebhookConfig(msgspec.Struct, frozen=True):
 
 class ScaleConfig(msgspec.Struct, frozen=True):
     """How one lane scales.
+
+    A `command` runs without a shell in the configuration file's directory, with ``{lane}`` and ``{replicas}`` filled
+    in. A `function` is called as ``scale(lane, replicas)``, and may be async. If either fails or takes over 60 s, the
+    ``scale_hook`` alert fires, and it's retried after `cooldown_s`. Without either, a Celery lane only sets the gauge
+    ``wsaios_desired_replicas``. Long calls postpone a scale-in, but not forever, and at least one worker stays while
+    any task is running.
+
+    For ``kubectl scale``, the scheduler's pods need four things that the manifests lack: ``kubectl`` in the image,
+    ``automountServiceAccountToken: true``, an egress rule for the API server, and a role that allows ``get`` on the
+    Deployment ``worker`` and ``patch`` on its ``deployments/scale``.
 
     Attributes:
         most: The maximum number of workers. A Ray lane has its own.
@@ -75,6 +89,13 @@ class ScaleConfig(msgspec.Struct, frozen=True):
 
 class DegradeConfig(msgspec.Struct, frozen=True):
     """What degraded mode does.
+
+    Only alerts with ``degrades = true`` lead to this mode, and bulk tasks alone never do. A new leader stays in it,
+    unless its own configuration lacks this table, but counts a canary's runs from zero. A canary is only failing if its
+    failure rate is also above the oldest version's.
+
+    A fallback model inherits the original's ``system`` and ``schema``, but uses its own ``params`` and cache. Its calls
+    count towards the original model's usage and limits. Embedding models and models on remote workers don't fall back.
 
     Attributes:
         hold_bulk: Whether to start no new work of the bulk class.
@@ -97,6 +118,15 @@ class DegradeConfig(msgspec.Struct, frozen=True):
 
 class AlertsConfig(msgspec.Struct, frozen=True):
     """The settings of alerts, and of the response to them.
+
+    ``queue_length`` counts the tasks that are ready to start, and not paused or held. ``utilization`` is the share of a
+    lane's slots that are in use. ``latency`` is the estimated 95th percentile of the time from ready to started, in
+    milliseconds, and it also grows while nothing starts. A single outlier resets neither `for_s` nor `clear_s`. Batches
+    that these alerts ignore can still cause a scale-out, which is listed under ``backlog``.
+
+    Alerts are logged and stored in the ledger, so they carry over to the next leader. If no scheduler takes over, a
+    firing alert stays listed for up to an hour. Paused triggers don't raise alerts, and skipped times only do so if the
+    job depends on its date.
 
     Attributes:
         enabled: Whether alerts are evaluated.

@@ -76,6 +76,9 @@ class ResourcesConfig(Detector, frozen=True):
 class ForecastConfig(Detector, frozen=True):
     """A series is an anomaly when it stays far from its forecast.
 
+    With a `season`, smoothing is Holt-Winters without a trend. The LSTM has 16 units. It's trained in a child process,
+    and smoothing is used until it's ready.
+
     Attributes:
         model: The forecaster: exponential smoothing, or an LSTM, which needs the extra ``lstm``.
         sigmas: How many standard deviations from its forecast a step must be.
@@ -98,6 +101,14 @@ class ForecastConfig(Detector, frozen=True):
 
 class AnomaliesConfig(msgspec.Struct, frozen=True):
     """The detectors of anomalies.
+
+    They raise the alerts ``overdue`` and ``failures`` for a handler or workflow, ``cpu`` and ``memory`` for the
+    scheduler's process or a remote worker's whole machine, and ``queue_length_forecast`` and ``latency_forecast`` for a
+    lane.
+
+    Baselines are kept in memory, and learned again after a restart, a failover or an edit to this table. A workflow
+    run's duration includes its waits and pauses, and retried runs are never overdue. Each detector remembers its last
+    1,000 subjects, and sees at most 5,000 finished tasks in a sample.
 
     Attributes:
         enabled: Whether any detector runs.

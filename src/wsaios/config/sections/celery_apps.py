@@ -16,6 +16,14 @@ from wsaios.kernel.errors import InvalidInput
 class CeleryApp(msgspec.Struct, frozen=True, kw_only=True):
     """An existing Celery application.
 
+    ``task_routes`` doesn't apply, so add one section for each `queue`. On RabbitMQ, tasks wait until your application
+    has declared the queue. The scheduler polls for results at intervals of up to a second.
+
+    Celery's own retries all count as one attempt. If someone else revokes a task, it fails with ``Revoked``, or is sent
+    again if a previous scheduler had sent it. Queued messages expire at the timeout, except for Celery's own retries.
+    While the broker or backend is down, tasks wait without using up attempts, but at-most-once tasks fail if they can't
+    be sent. After a restart, the next scheduler waits for the results of the tasks that were sent.
+
     Attributes:
         broker: The address of its broker.
         backend: The address of its result backend, which must be Redis.

@@ -16,6 +16,13 @@ _NAME: Final = re.compile(r"[A-Za-z0-9_.-]{1,100}")
 class ClusterConfig(msgspec.Struct, frozen=True):
     """The schedulers of one ledger.
 
+    etcd elects a successor from the healthy standbys, but never removes the current leader. If it loses its quorum,
+    tasks and locks keep working, and so do clients that know a scheduler's address. Only registration,
+    ``cluster status`` and discovery by new clients have to wait, and a takeover may be delayed by `lease_s`.
+
+    The schedulers check each other's ``/readyz``, and clients try the healthy ones first. You can't log in to etcd with
+    a client certificate. Once its authentication is on, etcd rejects client certificates that have a CommonName.
+
     Attributes:
         etcd: The client URLs of etcd's members.
         name: Separates the schedulers of different ledgers in one etcd.

@@ -15,6 +15,8 @@ _PATH: Final = re.compile(r"/[!-~]*")
 class HealthConfig(msgspec.Struct, frozen=True):
     """An active health check.
 
+    An HTTP check fails on status 500 or higher, except 501. If you set your own `path`, it fails on 400 or higher.
+
     Attributes:
         check: The kind of check: an HTTP request, a TCP connection, or none.
         interval_s: The time between two checks. For TCP the default is 3.

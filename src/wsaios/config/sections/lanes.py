@@ -42,8 +42,13 @@ class RemoteLane(msgspec.Struct, frozen=True):
 
     Attributes:
         engine: Where the tasks run.
-        broker: The address of the broker: Redis, its Sentinels, or RabbitMQ.
-        balance: How a worker is chosen for each call.
+        broker: The address of the broker: Redis, its Sentinels, or RabbitMQ. It takes options such as ``ssl_ca_certs``,
+            as in Celery or redis-py. For RabbitMQ, set ``SSL_CERT_FILE`` to trust a private certificate authority.
+        balance: How a worker is chosen for each call. ``least_connections`` takes the one with the fewest running calls
+            for its slots and ``--weight``, and ``load`` the one with the lowest use of CPU, memory, GPUs and slots for
+            its weight. ``round_robin`` takes each in turn, and ``weighted`` does so in proportion to ``--weight``. With
+            ``consistent_hash``, a call waits for the one worker that its ``concurrency_key`` maps to, and calls without
+            a key use ``least_connections``.
         handlers: The handlers that run in this lane by default. Workers load them unless they are given others.
         secret_env: The environment variable with the secret that signs messages. If it is named, it must be set.
         heartbeat_s: How often each worker reports that it is alive.
@@ -52,7 +57,8 @@ class RemoteLane(msgspec.Struct, frozen=True):
         ray: The keys that only the engine ``ray`` has. They stand in the lane's own table.
         broker_env: The environment variable with the broker's address, instead of `broker`.
         max_stall_s: How long a handler may keep a worker from sending heartbeats before the worker counts as hung.
-        installation: Workers serve only schedulers that have the same name here.
+        installation: Workers serve only schedulers that have the same name here. Without it, they stay with their first
+            ledger, unless another's scheduler uses the same machine and configuration file.
         file: The path of the configuration file, for the engine ``celery``. It is not a key.
     """
 

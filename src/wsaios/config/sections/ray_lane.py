@@ -21,6 +21,15 @@ _Amount = Annotated[float, msgspec.Meta(ge=0, le=1024)]
 class RayLane(msgspec.Struct, frozen=True, kw_only=True):
     """The actors of a lane.
 
+    Actors look for modules in the configuration file's directory first, and their output goes to the scheduler's
+    standard error. ``batch run`` always starts its own actors, and stops them when it exits. Calls that are still
+    running after the grace period then count as crashed.
+
+    The scheduler replaces any actor that dies, is drained, misses its heartbeats or blocks for too long. If an actor
+    can't load a handler, lacks resources or is unreachable, its tasks wait and the log says why. Messages are neither
+    pickled nor signed, because anyone who can reach a Ray cluster can already run code on it. On an existing cluster,
+    neither ``runtime_env.excludes`` nor ``.gitignore`` may exclude the configuration file.
+
     Attributes:
         address: ``local`` starts a Ray of its own. ``auto``, ``HOST:PORT`` or ``ray://HOST:PORT`` names an existing
             cluster.

@@ -2,6 +2,10 @@
 
 A failure is logged once. If its exception is still alive, as in a thread or a coroutine, the engine logs it where the
 handler ran and marks the outcome as `logged`. The scheduler logs every other failure from what the ledger stores.
+
+Exceptions from threads and coroutines keep their real stack frames. For process pools, micro-batches, models and
+exceptions that contain a secret, the record has a substitute exception with the same class name and the traceback as
+text.
 """
 
 import logging

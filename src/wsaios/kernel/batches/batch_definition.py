@@ -168,6 +168,9 @@ def apply_options(definition: BatchDefinition, own: Mapping[str, Any]) -> dict[s
     """Return a row's own arguments, shaped by its batch's options. Its system text, schema and parameters win.
 
     `own` has the filled template and the attachments, so an option that changes a request takes effect here.
+
+    A row's text is under ``prompt``, under ``text`` for an embedding model, or in ``messages`` for a conversation or a
+    row with attachments. A message's content is a string or a list of parts. None of these may be changed in place.
     """
     shared = definition.shared
     arguments = {**own, **shared, **own}

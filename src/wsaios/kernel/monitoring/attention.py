@@ -17,7 +17,7 @@ class AttentionItem(msgspec.Struct, frozen=True):
     """Something that needs an operator.
 
     Attributes:
-        kind: What it is about, such as ``quota`` or ``trigger_dropped``. Later releases may add kinds.
+        kind: What it is about, such as ``quota``; see `attention_kinds`. Later releases may add kinds.
         what: What is affected, as a message.
         remedy: How to deal with it. Commands are in backticks.
         subject: The name of the tenant, trigger, handler, model, worker or Kafka table, if it is about one.

@@ -5,4 +5,12 @@ Details of the design in docs/adr/0024:
 - Rows travel as one array per column, through `unnest`. Hot statements pass arrays as strings, because the driver
   inspects each element while it holds the GIL.
 - The session forces generic plans and disables sequential scans, so a plan made for an empty table stays fast.
+
+These options of a URL differ from libpq's:
+
+- ``options`` sets server settings, except those that the ledger depends on. ``statement_timeout`` and
+  ``default_transaction_read_only`` apply only if they are set there.
+- ``connect_timeout`` covers all hosts together, and is 5 s by default.
+- ``keepalives…`` and ``tcp_user_timeout`` are ignored (docs/adr/0027). So are ``application_name``, since sessions are
+  named by their purpose, and the options that hosting providers add for other clients, such as ``pgbouncer``.
 """

@@ -1,6 +1,10 @@
 """Send the writes of a commit as one statement, which takes one round trip and commits by itself.
 
 Each write statement of commit.sql becomes a temporary function, and a SELECT calls them in order. See docs/adr/0024.
+
+A commit takes a round trip for each statement instead if it holds more than about 8 MiB or deletes the rows of an
+aborted batch, if the user may not create temporary functions, or if the URL sets ``default_transaction_read_only`` or a
+``statement_timeout`` under 1 s. A commit that exceeds a longer timeout is sent again in that way.
 """
 
 import re

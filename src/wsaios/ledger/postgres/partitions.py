@@ -9,6 +9,11 @@ Details of the design in docs/adr/0029:
 - Before a drop, tasks are counted by shard, 100,000 per step, to keep the shards' totals right.
 - Logical replication does not pass on a drop. A subscriber would keep the rows, and then stop at those that move to the
   default partition as duplicates. So published tables are pruned row by row, and only empty partitions are dropped.
+
+There are at most 60 daily partitions, and a default one whose name ends in ``_rest``. If some tasks of an expired day
+must stay, the leader waits for up to one more day, and then prunes the partition row by row. Up to 1,000 rows that must
+stay move to the default partition; with more, the partition stays. If a publication has a row filter or a column list
+and publishes deletions, whole days are still dropped, because the server may refuse to delete rows.
 """
 
 from collections import Counter

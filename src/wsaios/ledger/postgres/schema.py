@@ -1,4 +1,8 @@
-"""Create, migrate and validate the schema of a PostgreSQL ledger."""
+"""Create, migrate and validate the schema of a PostgreSQL ledger.
+
+Once a migration is running, neither the lease nor ``statement_timeout`` limits it, and new standbys wait for it. A role
+that doesn't own the tables needs ``CREATE`` on the schema, and skips the migrations that need their owner.
+"""
 
 import asyncio
 import logging

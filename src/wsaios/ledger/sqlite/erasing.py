@@ -3,6 +3,13 @@
 With ``secure_delete``, SQLite overwrites a deleted row, but two kinds of copies remain. The write-ahead log holds
 earlier versions of pages until it is truncated. And a row that once moved to another page can leave a copy in the
 unused part of the first, which only VACUUM removes. VACUUM also removes what releases without ``secure_delete`` left.
+
+The log is emptied after every erasure, deletion and round of pruning. The ledger is rewritten:
+
+- always, by ``ledger prune``, or by ``batch delete`` or ``erase`` with no scheduler running;
+- up to 128 MiB, after any other erasure or deletion, and when a scheduler stops that has pruned, deleted a file or
+  erased the body of a gateway request. Above 2 MiB, the deletions of chats within ten minutes share one rewrite;
+- up to 2 MiB, after a round of pruning.
 """
 
 from contextlib import suppress

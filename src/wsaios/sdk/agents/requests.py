@@ -1,4 +1,13 @@
-"""Read a client's HTTP request, and refuse whatever the declared model would drop or the ledger must not hold."""
+"""Read a client's HTTP request, and refuse whatever the declared model would drop or the ledger must not hold.
+
+To take another of OpenAI's APIs, first make sure that a model's task accepts it as a whole request
+(`inference/formats/requests.py`). Then add a row to `_ROUTES`, and a test to
+`tests/integration/sdk/agents/test_requests.py`.
+
+If the API has tool calls in a new format, teach `sdk/agents/turns.py` to read them, so that a marked tool is matched
+with the answer that asked for it. If it has a new field for messages or instructions, add that to `request_parts.py`.
+Don't change the digest of any request that is already supported, or waiting tasks would buy their answers again.
+"""
 
 import os
 from functools import cache

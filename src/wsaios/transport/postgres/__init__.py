@@ -16,4 +16,15 @@ Details of the design in docs/adr/0026:
 - Waiting clients read outcomes in order of completion (`outcome_by_end`), not task by task.
 - The leader reads at most 16 MiB at a time. It favours single tasks, the first rows of each batch, rows that a request
   names, and batches that are running out of rows. A leader with `serves=False` admits nothing.
+
+NOTIFY takes a server-wide lock, so all clients together send only about 20 a second, and a listener that was woken
+polls for the next 100 ms. In case a sender died before its NOTIFY, the leader, workers and waiting clients also poll
+every 1 to 2 s. Messages between workers and their leader aren't rate-limited.
+
+Live text is pushed with NOTIFY too, in at most 125 statements a second for all readers. Any user of a database can
+listen on any channel, so the text is encrypted (AES-SIV) with a key that each client picks.
+
+A batch with an idempotency key, or with options for the whole batch, bypasses the intake and goes to the leader. If
+there is none, the client briefly leads the ledger, as it does for a ``cancel`` or an ``emit``. It never replaces an
+unresponsive leader that still has its session.
 """

@@ -1,6 +1,19 @@
 """Inject faults into a cluster whose hosts are network namespaces, and check that nothing is lost or committed twice.
 
 Exits with 1 after a violation. If this machine cannot run the cluster it says why, and exits with 0, or 2 if CI=true.
+
+The cluster has PostgreSQL, Redis, three etcd members, two schedulers and three workers. When each fault begins, 100
+long calls are running. The faults kill, pause or cut off a worker, the leader, the broker or etcd's quorum. Other
+rounds add a task that kills its workers, a worker on which every call fails, or a worker that joins late.
+
+The run exits with status 1 if:
+
+- an acknowledged task has no result, a wrong result, two results, or the result of an attempt that was replaced;
+- a handler ran again although its worker was healthy;
+- work does not resume within 120 s.
+
+A task's history can show more starts than there were calls. A leader commits the state `running` before it sends the
+call. If it dies in between, the next leader queues the task again. An at-most-once task then becomes `lost`.
 """
 
 import argparse
