@@ -11,8 +11,17 @@ from wsaios.kernel.chats.cuts import cuts_of
 from wsaios.kernel.chats.history import history_of, result_text
 from wsaios.kernel.chats.parts import shown_turn
 from wsaios.kernel.chats.reasoning import with_reasoning
-from wsaios.kernel.chats.stored import AnswerNote, AskedCall, RefusalNote, StoppedText, StoredCall, StoredTurn
-from wsaios.kernel.chats.turns import ChatFile, Text
+from wsaios.kernel.chats.stored import (
+    AnswerNote,
+    AskedCall,
+    RefusalNote,
+    StartNote,
+    StoppedText,
+    StoredCall,
+    StoredTurn,
+    short_digest,
+)
+from wsaios.kernel.chats.turns import ChatFile, Reasoning, Text
 
 START = datetime(2027, 1, 1, tzinfo=UTC)
 PHOTO = ChatFile("a.png", "image/png", 10, "0" * 64)
@@ -161,3 +170,27 @@ def test_a_call_without_a_digest_is_compared_by_what_the_model_asked_for():
         replaced.standing_for(str(number), StoredCall("", tool, {"sum": amount}, "begun", digest="new"))
         for number, (tool, amount) in enumerate(calls)
     ] == [None, None, earlier, None]
+
+
+@pytest.mark.parametrize("reply,is_kept", [("Yes", True), ("Withheld", False)])
+def test_the_last_reasoning_is_kept_only_if_its_answer_is_the_reply(reply, is_kept):
+    note = AnswerNote("0", "step", START, reasoning="Hm", text_digest=short_digest("Yes"))
+
+    assert (Reasoning("Hm", "0", "step") in shown_turn(turn(reply=reply, notes=[note])).parts) == is_kept
+
+
+@pytest.mark.parametrize("start,counts", [("b", True), ("c", False)])
+def test_a_summary_of_replaced_turns_is_not_used(start, counts):
+    note = StartNote("last 2", start, "Summary")
+    edit = turn("e", replaced=[turn("b"), turn("c"), turn("d", notes=[note])])
+
+    assert edit.start_note("last 2") == (note if counts else None)
+
+
+@pytest.mark.parametrize("api,field", [("responses", "output"), ("chat_completions", "content")])
+def test_an_unedited_call_has_the_models_arguments_and_a_text_as_its_result(api, field):
+    call = StoredCall("step", "refund", {"shop": 7}, "succeeded", "Paid", answer="0", asked=AskedCall("1", "pay", {}))
+    stored = turn(calls=[call])
+
+    assert [(part.arguments, part.asked_arguments) for part in shown_turn(stored).parts] == [({}, None)]
+    assert history_of([stored, turn("b")], api)[2][field] == "Paid"
