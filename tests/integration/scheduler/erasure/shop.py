@@ -160,6 +160,8 @@ async def add_chat(client, tenant, word, name=None):
     edited = await chat.send(f"refund {word}")
     await edited.signal(await open_wait(edited), {"approved": True, "arguments": {"reason": f"edited {word}"}})
     await edited.result()
+    await chat.annotate({"title": word})
+    await chat.annotate({"vote": word}, turn=edited.id)
     await open_wait(await chat.send(f"refund {word} again"))
     return chat
 
