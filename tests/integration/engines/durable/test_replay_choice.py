@@ -94,6 +94,33 @@ async def test_a_refunded_order_is_shipped_only_with_keep_steps(scheduler, shop,
     assert not (await task.status()).went_on_after_failure
 
 
+@pytest.mark.parametrize("returned_by, sleeps", [("call_many", False), ("call_many", True), ("gather", True)])
+async def test_a_refund_between_a_returned_error_and_raising_it_counts(scheduler, shop, returned_by, sleeps):
+    @scheduler.handler(max_attempts=1)
+    async def ship():
+        shop.note("ship")
+
+    @scheduler.handler(**QUICK_RETRIES)
+    async def sell(context: Context):
+        if returned_by == "call_many":
+            (error,) = await context.call_many("parcels", ship, [{}], return_exceptions=True)
+        else:
+            (error,) = await asyncio.gather(context.step("ship", shop.note, "ship"), return_exceptions=True)
+        if error:
+            if sleeps:
+                await context.sleep("pause", 0.001)
+            await context.step("refund", shop.note, "refund")
+            raise error
+
+    task = await failed(scheduler, "sell")
+    with pytest.raises(errors.NotPossible, match="went on to further steps"):
+        await scheduler.replay(task.id)
+    assert shop.effects == ["refund"]
+    await scheduler.replay(task.id, keep_steps=True)
+    await task.result(LIMIT_S)
+    assert shop.effects == ["refund", "ship"]
+
+
 @pytest.mark.parametrize("from_step", ["charge", ["ship", "charge"]])
 async def test_starting_over_charges_again(scheduler, shop, from_step):
     task = await failed(scheduler, "order")

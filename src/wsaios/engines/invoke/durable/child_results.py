@@ -49,7 +49,8 @@ class ChildResults:
         """
         if return_exceptions:
             with self._status.connection.working():
-                return [self._result_or_error(step, row, kind) for row in await self._rows(step)]
+                results = [self._result_or_error(step, row, kind) for row in await self._rows(step)]
+            return self._errors.returning(results)
         if step.error is not None and step.error.kind == MAX_COST_REACHED:
             raise self._failed(step, step.error)
         with self._status.connection.working():

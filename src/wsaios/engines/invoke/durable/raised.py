@@ -2,9 +2,9 @@
 
 import asyncio
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple
+from typing import Any
 
 from wsaios.engines.invoke.durable.chains import current_chain, moment, runs_beside
 from wsaios.engines.invoke.durable.errors import Origin, from_step
@@ -12,12 +12,21 @@ from wsaios.engines.invoke.durable.names import ENCLOSING
 from wsaios.kernel.functions.durable import WENT_ON, StepKind
 
 
-class _Raised(NamedTuple):
-    """An exception that a step has raised, with its chain of steps and a timestamp from `moment`."""
+class _Raised:
+    """The exceptions that the current chain gets from one step, with a timestamp from `moment`."""
 
-    error: Exception
-    chain: tuple[int, ...]
-    at: int
+    def __init__(self, errors: Sequence[Exception]) -> None:
+        self.chain = current_chain()
+        self.at = moment()
+        self._errors = errors
+        self._marks: set[Origin] = set()
+
+    def mark(self, origin: Origin) -> None:
+        """Add an origin to the exceptions, only once, since many parallel steps may follow many failed rows."""
+        if origin not in self._marks:
+            self._marks.add(origin)
+            for error in self._errors:
+                from_step(error, origin)
 
 
 class RaisedErrors:
@@ -32,10 +41,15 @@ class RaisedErrors:
 
     def add(self, error: Exception, step: str) -> None:
         """Note that an exception is about to be raised in the current chain. `step` is the failed step, if any."""
-        self._open.append(_Raised(error, current_chain(), moment()))
+        self._open.append(_Raised([error]))
         if step:
             from_step(error, Origin(self._task, (step,), final=False))
             self._last_failed[asyncio.current_task()] = step
+
+    def add_returned(self, errors: Sequence[Exception]) -> None:
+        """Note the exceptions that a step returns in the current chain. The function may raise them later."""
+        if errors:
+            self._open.append(_Raised(errors))
 
     def failing(self, names: Iterable[str]) -> set[str]:
         """Add steps to the set of those that fail together, and return that set. It grows until a step begins."""
@@ -61,20 +75,20 @@ class RaisedErrors:
         if isinstance(handled := sys.exception(), Exception):
             from_step(handled, follows)
         # The tasks of `gather` do not see the exception that their creator is handling.
-        earlier = [
-            raised.error for raised in self._open if may_undo and not runs_beside(chain, raised.chain, raised.at)
-        ]
+        earlier = {raised for raised in self._open if may_undo and not runs_beside(chain, raised.chain, raised.at)}
         if self._failing[-1]:
             self._failing.append(set())
         try:
             yield
         except asyncio.CancelledError:
-            earlier = []
+            earlier.clear()
             raise
         finally:
-            if earlier:
-                marked = {id(from_step(earlier_error, follows)) for earlier_error in earlier}
-                self._open = [raised for raised in self._open if id(raised.error) not in marked]
+            for raised in earlier:
+                raised.mark(follows)
+            # The step after a sleep may still undo something.
+            if earlier and kind != "sleep":
+                self._open = [raised for raised in self._open if raised not in earlier]
 
     def spare_caught(self) -> None:
         """Remove the steps whose exceptions were caught from the sets of `failing`, so that a retry skips them."""

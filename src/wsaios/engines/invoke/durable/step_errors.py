@@ -30,6 +30,11 @@ class StepErrors:
         self._running.step_failed()
         return error
 
+    def returning(self, results: list[Any]) -> list[Any]:
+        """Note the exceptions among the results that the function is about to get, and return those results."""
+        self._raised.add_returned([result for result in results if isinstance(result, Exception)])
+        return results
+
     def origin(self, name: str, *, final: bool) -> Origin:
         """Return the origin of a step's exception, which includes the steps that run beside it.
 
