@@ -158,6 +158,11 @@ def reads_time(target: PreparedTarget) -> bool:
     return not _variables_in(target).isdisjoint(_TIME_VARIABLES)
 
 
+def reads_name(target: PreparedTarget) -> bool:
+    """Return whether a target's input uses ``trigger.name``, and so means different work under another name."""
+    return ("trigger", "name") in _variables_in(target)
+
+
 def _variables_in(target: PreparedTarget) -> set[tuple[str, ...]]:
     expressions = list(expressions_in(target.given))
     if target.batch is not None:

@@ -293,3 +293,38 @@ async def test_a_program_stops_only_the_triggers_that_it_has_dropped(tmp_path, m
     async with created_in(script, module) as second:
         assert (await second.triggers.get("dropped")).state == state
         assert (await second.triggers.get("added later")).state == "active"
+
+
+@pytest.mark.parametrize("expression, warns", [("0 3 * * *", True), ("0 4 * * *", False)])
+async def test_a_rename_is_reported_if_the_script_has_moved(tmp_path, capsys, monkeypatch, expression, warns):
+    for name, schedule in (("old", "0 3 * * *"), ("new", expression)):
+        monkeypatch.setattr("__main__.__file__", f"releases/{name}/main.py", raising=False)
+        scheduler = Scheduler(str(tmp_path / "work.db"))
+        scheduler.add_handler("report", lambda: None)
+        scheduler.cron(schedule, "report", name=name)
+        async with scheduler:
+            await scheduler.flush()
+    assert ("wsaios trigger remove old" in capsys.readouterr().err) is warns
+
+
+@pytest.mark.parametrize("names, warns", [(["new"], True), (["old", "new"], False)])
+async def test_a_rename_is_reported_if_triggers_are_declared_after_the_start(tmp_path, capsys, names, warns):
+    for declared in (["old"], names):
+        async with Scheduler(str(tmp_path / "work.db")) as scheduler:
+            scheduler.add_handler("report", lambda: None)
+            for name in declared:
+                scheduler.cron("0 3 * * *", "report", name=name)
+            await scheduler.triggers.get(declared[-1])
+    assert ("wsaios trigger remove old" in capsys.readouterr().err) is warns
+
+
+@pytest.mark.parametrize("argument, warns", [("${trigger.name}", False), ("${trigger.key}", True)])
+async def test_triggers_that_pass_their_own_names_are_not_duplicates(tmp_path, capsys, monkeypatch, argument, warns):
+    for name in ("eu", "us"):
+        monkeypatch.setattr("__main__.__file__", f"{name}.py", raising=False)
+        scheduler = Scheduler(str(tmp_path / "work.db"))
+        scheduler.add_handler("sync", lambda value: value)
+        scheduler.cron("0 3 * * *", "sync", {"value": argument}, name=name)
+        async with scheduler:
+            await scheduler.flush()
+    assert ("wsaios trigger remove eu" in capsys.readouterr().err) is warns
