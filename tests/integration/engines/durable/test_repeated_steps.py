@@ -46,7 +46,7 @@ async def test_a_loop_over_other_items_fails_without_a_retry(scheduler, form):
     mailing = Mailing(scheduler, "ab", "cd", form)
     task = await scheduler.submit("twice")
 
-    with pytest.raises(TaskFailed, match=r"the step 'mail' shares its name.*Name each step after its item"):
+    with pytest.raises(TaskFailed, match=r"the step 'mail' shares its name.*Get the items and other changing values"):
         await task.result(LIMIT_S)
     assert (mailing.sent, (await task.status()).attempt) == ("ab", 1)
 
@@ -67,7 +67,7 @@ async def test_the_error_names_the_first_step_that_differs_and_no_other_runs(sch
 async def test_the_error_says_how_to_continue_without_repeating_finished_steps(scheduler, after):
     Mailing(scheduler, "ab", after)
 
-    with pytest.raises(TaskFailed, match=r"earlier arguments and replay it.*only in a new handler"):
+    with pytest.raises(TaskFailed, match=r"earlier arguments and replay it.*the later ones again"):
         await run(scheduler, "twice")
 
 

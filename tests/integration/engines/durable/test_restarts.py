@@ -233,7 +233,7 @@ async def test_a_loop_fails_however_its_steps_get_their_moved_items(scheduler, f
             await step(context, name)
 
     twice(scheduler, function)
-    with pytest.raises(errors.TaskFailed, match="Name each step after its item"):
+    with pytest.raises(errors.TaskFailed, match="Get the items and other changing values in a step"):
         await run(scheduler, "twice")
     assert mails == ["a", "b"]
 
