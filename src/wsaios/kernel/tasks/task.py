@@ -92,6 +92,8 @@ class Flag:
     """It has failed, and is counted in its handler's `FailureTally`."""
     LOST_CHILD: Final = 1 << 24
     """A step has failed because a task below it was lost, so a replay could repeat what may run at most once."""
+    SUBMITTED_WORK: Final = 1 << 25
+    """It has started work other than the children of its steps, so there is no telling when it waits for that."""
 
 
 class CallOptions(msgspec.Struct, frozen=True):

@@ -71,6 +71,49 @@ async def test_no_update_is_lost_at_a_call_of_a_handler(scheduler, waiting, chil
     assert balances == {"ann": 98, "bob": 98}
 
 
+@pytest.mark.parametrize("many", [False, True])
+async def test_no_update_is_lost_while_children_queue_for_a_function_that_calls_another(scheduler, waiting, many):
+    balances = {"ann": 100, "bob": 100}
+
+    @scheduler.handler()
+    async def rate(parent: str):
+        await until(lambda: parent in waiting and len(waiting) >= 3)
+
+    @scheduler.handler(concurrency_key="bank")
+    async def fee(context: Context):
+        arguments = {"parent": context.task_id}
+        await (context.call_many("rate", rate, [arguments]) if many else context.call("rate", rate, arguments))
+        return 1
+
+    @scheduler.handler()
+    async def withdraw(context: Context, name: str):
+        balance = await context.step("read", balances.get, name)
+        cost = await context.call("fee", fee)
+        await context.step("write", balances.update, {name: balance - cost})
+
+    await results(
+        [await scheduler.submit("withdraw", {"name": name}, concurrency_key=name) for name in [*balances] * 2]
+    )
+    assert balances == {"ann": 98, "bob": 98}
+
+
+async def test_a_ring_of_tasks_whose_children_need_the_next_key_finishes(tmp_path, waiting):
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", lanes={"default": 3}, grace_s=0)
+    started = set()
+    scheduler.add_handler("credit", lambda: None)
+
+    @scheduler.handler()
+    async def transfer(context: Context, to: str):
+        started.add(to)
+        await until(lambda: len(started) == 3)
+        await context.call("credit", "credit", concurrency_key=to)
+        return to
+
+    async with scheduler:
+        tasks = [await scheduler.submit("transfer", {"to": to}, concurrency_key=own) for own, to in ("ab", "bc", "ca")]
+        assert await results(tasks) == ["b", "c", "a"]
+
+
 async def test_keep_slot_false_lets_the_tasks_overlap(scheduler, waiting):
     @scheduler.handler()
     async def search():

@@ -1,7 +1,7 @@
 """Decide whether a function may keep its concurrency key while it waits for its children."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -12,6 +12,16 @@ from wsaios.kernel.tasks.task import MODEL, Batch, Flag, Task
 from wsaios.scheduler.core.state.task_table import TaskTable
 
 _FACT: Final = "keyed_children"
+_ANY_KEY: Final = ""
+"""Stands for the keys of work that a task has submitted outside its steps, which is not followed."""
+
+
+class _Holder(NamedTuple):
+    """A task that holds a key. `has_submitted` is its `Flag.SUBMITTED_WORK`."""
+
+    task: int
+    key: str
+    has_submitted: bool
 
 
 class _Child(msgspec.Struct):
@@ -32,9 +42,9 @@ class _Child(msgspec.Struct):
 class KeptKeys:
     """Follows the work below each such function, to tell when keeping the key could make it wait for ever.
 
-    That is so if work below it queues for a key whose holder waits for other work too, or if that work waits for
-    something that any task might provide: an event, a dependency or its turn under an order key. A long sleep also
-    releases the key, as it would in the function itself.
+    That is so if work below it queues for the function's own key, or for one whose holder may in turn be waiting for
+    that key. It is also so if that work waits for something that any task might provide: an event, a dependency or its
+    turn under an order key. A long sleep also releases the key, as it would in the function itself.
 
     The children that release 0.16.0 started are unknown here, so their parents release their keys.
     """
@@ -108,25 +118,41 @@ class KeptKeys:
 
     def parents_to_release(self) -> set[int]:
         """Return the functions that have had to release their keys since the last call."""
-        if queued := {key for key in self._names_by_key if self._has_queue(key)}:
-            for key in queued.intersection(self._keys_of_waiting_holders()):
-                for name in self._names_by_key.pop(key):
-                    self._release_for(name)
+        if queued := [key for key in self._names_by_key if self._has_queue(key)]:
+            holders = list(self._holders())
+            awaited = self._keys_awaited_by(holders)
+            for key in queued:
+                blockers = _reachable(awaited, key)
+                for task_id, held, _ in holders:
+                    if held in blockers or _ANY_KEY in blockers:
+                        for name in self._names_by_parent.get(task_id, set()) & self._names_by_key[key]:
+                            self._release_for(name)
         parents = self._releasing
         self._releasing = set()
         return parents
 
-    def _keys_of_waiting_holders(self) -> Iterator[str]:
-        """Yield the keys of the tasks that have started other work, and so may be waiting for it."""
+    def _holders(self) -> Iterator[_Holder]:
+        """Yield the tasks that hold a key and may be waiting for other work."""
         table = self._table
         for task_id, (key, _) in table.held_keys.by_task.items():
             if task_id in self._names_by_parent:
-                yield key
+                yield _Holder(task_id, key, has_submitted=False)
         for ref in table.executor.slots:
             task = table.tasks.get(ref[0])
             reservation = table.executor.slots.reservation(ref)
-            if task is not None and reservation is not None and task.body.flags & Flag.STARTED_WORK:
-                yield reservation.key
+            if task is not None and reservation is not None and reservation.key and task.body.flags & Flag.STARTED_WORK:
+                yield _Holder(task.id, reservation.key, has_submitted=bool(task.body.flags & Flag.SUBMITTED_WORK))
+
+    def _keys_awaited_by(self, holders: Iterable[_Holder]) -> dict[str, set[str]]:
+        """Return, for each held key, the keys that the work below its holders may need."""
+        awaited: dict[str, set[str]] = {}
+        for task_id, key, has_submitted in holders:
+            keys = awaited.setdefault(key, set())
+            if has_submitted:
+                keys.add(_ANY_KEY)
+            for name in self._names_by_parent.get(task_id, ()):
+                keys.update(self._children[name].keys)
+        return awaited
 
     def _children_above(self, work: Task | Batch) -> list[str]:
         """Return the followed children among some work and its ancestors."""
@@ -171,6 +197,17 @@ class KeptKeys:
 
 def _name_of(work: Task | Batch) -> str:
     return encode(work.id, "batch" if isinstance(work, Batch) else "task")
+
+
+def _reachable(awaited: dict[str, set[str]], key: str) -> set[str]:
+    """Return a key, those that its holders may wait for, those that their holders may wait for, and so on."""
+    found = {key}
+    left = [key]
+    while left:
+        further = awaited.get(left.pop(), set()) - found
+        found |= further
+        left += further
+    return found
 
 
 def _remove[K](index: dict[K, set[str]], key: K, name: str) -> None:
