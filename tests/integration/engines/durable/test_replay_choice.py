@@ -2,11 +2,13 @@
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from typer.testing import CliRunner
 
 from tests.integration.engines.durable.conftest import LIMIT_S
+from tests.polling import eventually
 from wsaios import Context, errors
 from wsaios.cli.batch.commands import batch as batch_commands
 from wsaios.cli.task.commands import task as task_commands
@@ -177,3 +179,33 @@ async def test_the_commands_take_the_answer(scheduler, shop):
     await run(batch_commands, batch.id, "--keep-steps")
     await batch.wait(LIMIT_S)
     assert shop.effects == ["charge", "ship", "ship"]
+
+
+@pytest.mark.parametrize("is_row", [False, True])
+async def test_starting_over_renews_the_keys_of_the_succeeded_steps_that_run_again(scheduler, is_row):
+    keys = {"reserve": [], "charge": [], "ship": [], "refund": []}
+
+    def send(step, key):
+        keys[step].append(key)
+        if step == "ship":
+            raise OSError("the warehouse is closed")
+
+    @scheduler.handler(max_attempts=1)
+    async def order(context: Context):
+        reservation = context.key("reserve")
+        await context.step("reserve", str)
+        keys["reserve"].append(reservation)
+        await context.step("charge", send, "charge", context.key("charge"))
+        try:
+            await context.step("ship", send, "ship", context.key("ship"))
+        except OSError:
+            await context.step("refund", send, "refund", context.key("refund"))
+            raise
+
+    await (scheduler.submit_many("order", [{}]) if is_row else scheduler.submit("order"))
+    for replays_left in (2, 1, 0):
+        (task,) = await eventually(partial(scheduler.tasks, states=["failed"]), bool)
+        if replays_left:
+            await scheduler.replay(task.id, from_step="charge")
+    # A step that has failed may have had its effect, so it keeps its key.
+    assert {step: len(set(sent)) for step, sent in keys.items()} == {"reserve": 1, "charge": 3, "ship": 1, "refund": 3}

@@ -408,6 +408,8 @@ class TaskControl:
             hint = choice_hint("it went on to further steps after its failure, which may have undone earlier ones")
             self._table.reply(event.token, error=NotPossible("replay", encode(outcome.id), "failed", hint))
         else:
+            if outcome.body.durable is not None:
+                outcome.body.durable.renew_keys(event.renewed_keys)
             self._table.reply(event.token, self.replay(outcome))
             self._note_replay(outcome, event.spared_from, was_cancelled=outcome.state == State.CANCELLED)
 
