@@ -241,6 +241,38 @@ async def test_the_next_scheduler_keeps_the_key_and_releases_it_for_a_grandchild
         assert await scheduler.result(first.id, timeout_s=LIMIT_S) == "leaf"
 
 
+@pytest.mark.usefixtures("no_parking")
+async def test_the_next_scheduler_knows_that_a_child_waits_for_an_event(tmp_path, monkeypatch):
+    monkeypatch.setattr(functions, "SUSPEND_AFTER_S", 0.0)
+    children = []
+    nudged = asyncio.Event()
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0)
+    scheduler.add_handler("leaf", lambda: "leaf", **KEY)
+
+    @scheduler.handler()
+    async def ask(context: Context):
+        children.append(context.task_id)
+        await context.wait_for("approval")
+
+    async def nudge(context):
+        await context.wait_for("nudge")
+        nudged.set()
+
+    @scheduler.handler(**KEY)
+    async def top(context: Context):
+        await asyncio.gather(context.call("ask", ask), nudge(context))
+
+    async with scheduler:
+        first = await scheduler.submit("top")
+        await suspended(first)
+        await until(lambda: children)
+        await eventually(lambda: scheduler.status(children[0]), lambda status: status.state == "pending")
+    async with scheduler:
+        await scheduler.signal_task(first.id, "nudge")
+        await nudged.wait()
+        assert await (await scheduler.submit("leaf")).result(LIMIT_S) == "leaf"
+
+
 @pytest.mark.parametrize(
     "has_result, keep_slot, keeps_key", [(True, None, True), (False, None, False), (True, False, False)]
 )

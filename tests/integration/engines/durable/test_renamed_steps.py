@@ -1,6 +1,7 @@
 """A step doesn't repeat the call that an earlier start has stored under another name."""
 
 import asyncio
+import os
 from contextlib import suppress
 from functools import partial, wraps
 from itertools import count
@@ -70,6 +71,15 @@ async def test_a_renamed_step_fails_even_if_that_is_caught_until_its_name_is_res
     await scheduler.replay(task.id, keep_steps=True)
     await task.result(LIMIT_S)
     assert CHARGES == ["A7"]
+
+
+async def test_a_built_in_function_is_recognised_too(scheduler, tmp_path):
+    def named(name):
+        return lambda context: context.step(name, os.mkdir, str(tmp_path / "order"))
+
+    task, _ = await resumed(scheduler, named("create Monday"), named("create Tuesday"))
+    with pytest.raises(errors.TaskFailed, match="would repeat the step 'create Monday'"):
+        await task.result(LIMIT_S)
 
 
 async def test_steps_that_are_numbered_by_a_changed_list_fail(scheduler):
