@@ -184,7 +184,7 @@ async def test_two_tasks_whose_children_need_each_others_keys_both_finish(schedu
     assert await results([first, second]) == ["bob", "ann"]
 
 
-async def test_a_child_that_waits_for_an_event_frees_the_key_only_until_it_ends(scheduler, waiting):
+async def test_a_child_that_waits_for_an_event_frees_the_key_only_until_it_ends(scheduler, waiting, capsys):
     children = []
     may_end = asyncio.Event()
     scheduler.add_handler("other", lambda: "other", **KEY)
@@ -213,6 +213,7 @@ async def test_a_child_that_waits_for_an_event_frees_the_key_only_until_it_ends(
     assert (await later.why()).cause == "concurrency_key"
     may_end.set()
     await results([payment, later])
+    assert "the core is being rebuilt" not in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("no_parking")

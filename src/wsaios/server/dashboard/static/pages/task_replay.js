@@ -37,7 +37,9 @@ export const wentOnNote = (count) =>
 async function replayChoice(task, lostWarning) {
   const steps = await items(`/tasks/${task.id}/steps`);
   const cause = t("It went on to further steps after its failure, which may have undone earlier ones.");
-  const effect = t("Starting over runs this step and all later ones again. Those that succeeded get new idempotency keys.");
+  const effect = t(
+    "Starting over runs this step and all later ones again. Those that succeeded get new idempotency keys.",
+  );
   return {
     path: `/tasks/${task.id}/replay`,
     tenant: task.tenant,
