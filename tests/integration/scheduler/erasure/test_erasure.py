@@ -16,7 +16,9 @@ from wsaios.kernel.erasure.owners import UNOWNED_ANSWERS
 from wsaios.kernel.errors import Forbidden, InvalidInput, NotPossible, UnknownTask
 from wsaios.kernel.ids import decode
 from wsaios.kernel.storage.blobs import Blob
+from wsaios.kernel.storage.openai_records import OPEN_JOBS
 from wsaios.kernel.storage.record import RecordChange
+from wsaios.kernel.tasks.lock import SERVER_TENANT
 from wsaios.ledger.postgres.ledger import PostgresLedger
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.erasure import scope, service
@@ -333,3 +335,21 @@ async def test_an_erasure_waits_for_a_subtask_that_is_still_in_the_intake(postgr
         monkeypatch.setattr(covered, "_linked", AsyncMock(return_value=[1, decode(root.id), decode(waiting.id)]))
         with closing(reads.blocking):
             assert await covered.tasks_in_intake() == [decode(waiting.id)]
+
+
+async def test_an_erasure_that_fails_is_logged(monkeypatch, capsys):
+    monkeypatch.setattr(service.Eraser, "_attempt", AsyncMock(side_effect=RuntimeError("broken")))
+    async with shop.build(SQLITE) as scheduler:
+        with pytest.raises(RuntimeError, match="broken"):
+            await scheduler.erase(tenant="ann")
+    assert "an erasure has failed" in capsys.readouterr().err
+
+
+async def test_an_erasure_waits_for_a_server_that_is_writing_the_tenants_batch(monkeypatch):
+    monkeypatch.setattr(service, "WAIT_S", 0.2)
+    job = RecordChange(OPEN_JOBS, "ann\x1fbatch_1", b"annsword")
+    async with shop.build(SQLITE) as scheduler, AsyncClient(SQLITE) as client:
+        await client.asked(requests.PutRecords([job]))
+        async with scheduler.lock("batch_1", tenant=SERVER_TENANT):
+            await eventually(lambda: scheduler.erase(tenant="ann"), lambda report: "batch_1" in str(report.not_erased))
+        await eventually(lambda: contents.places_with(SQLITE, "annsword"), lambda places: not places)
