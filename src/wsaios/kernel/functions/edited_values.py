@@ -1,13 +1,14 @@
 """Check an approver's value against the JSON Schema of its parameter, before the answer is stored.
 
 The scheduler has neither the tool's classes nor a validator library, so this reads the keywords that annotations give.
-It leaves out ``pattern``, which could stall the scheduler. The tool's own conversion has the last word.
+It leaves out a ``pattern`` that could stall the scheduler. The tool's own conversion has the last word.
 """
 
 import operator
+import re
 from collections.abc import Iterator, Mapping
 from datetime import date, datetime, time, timedelta
-from decimal import Decimal
+from decimal import Context, Decimal
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -16,6 +17,10 @@ type Schema = Mapping[str, Any]
 type Subschema = Schema | bool
 
 _MAX_EXACT_FLOAT: Final = 2**53
+_EXACT: Final = Context(prec=1000, traps=[])
+_MAX_MATCHED_CHARS: Final = 256
+_REPEATED_GROUP: Final = re.compile(r"\)[*+{]")
+"""With one of these, a pattern may take exponential time."""
 _TYPES: Final[dict[str, tuple[set[type], str]]] = {
     "null": ({type(None)}, "null"),
     "boolean": ({bool}, "true or false"),
@@ -38,6 +43,7 @@ _BOUNDS: Final = {
     "maximum": (operator.le, "must be at most {}"),
     "exclusiveMinimum": (operator.gt, "must be more than {}"),
     "exclusiveMaximum": (operator.lt, "must be less than {}"),
+    "multipleOf": (lambda number, factor: not _EXACT.remainder(number, factor), "must be a multiple of {}"),
 }
 _LENGTHS: Final[dict[type, tuple[str, str]]] = {
     str: ("minLength", "maxLength"),
@@ -74,6 +80,8 @@ def _faults(value: Any, schema: Subschema, definitions: Schema) -> Iterator[str]
         yield faults[0]
     yield from _faults_in_kind(value, schema)
     yield from _faults_in_size(value, schema)
+    if isinstance(value, str) and _breaks_pattern(value, schema.get("pattern", "")):
+        yield f"must match the pattern {schema['pattern']:.200}"
     for name in schema.get("required", ()) if isinstance(value, dict) else ():
         if name not in value:
             yield f"lacks the field {name!r}"
@@ -88,6 +96,8 @@ def _faults_in_kind(value: Any, schema: Schema) -> Iterator[str]:
     if schema.get("format") == "decimal":
         if not (_converts(value, Decimal) and Decimal(value).is_finite()):
             yield "must be a number"
+        else:
+            yield from _faults_in_number(value, schema)
     elif choices is not None and not _is_among(value, choices):
         yield f"must be one of {', '.join(map(repr, choices)):.200}"
     elif types and not any(type(value) in classes for classes, _ in types):
@@ -100,15 +110,28 @@ def _faults_in_kind(value: Any, schema: Schema) -> Iterator[str]:
 
 def _faults_in_size(value: Any, schema: Schema) -> Iterator[str]:
     if type(value) in {int, float}:
-        for keyword, (holds, fault) in _BOUNDS.items():
-            if keyword in schema and not holds(value, schema[keyword]):
-                yield fault.format(schema[keyword])
+        yield from _faults_in_number(value, schema)
     elif type(value) in _LENGTHS:
         least, most = _LENGTHS[type(value)]
         if len(value) < schema.get(least, 0):
             yield f"must have a length of at least {schema[least]}"
         if len(value) > schema.get(most, len(value)):
             yield f"must have a length of at most {schema[most]}"
+
+
+def _faults_in_number(value: float | str, schema: Schema) -> Iterator[str]:
+    for keyword, (holds, fault) in _BOUNDS.items():
+        if type(schema.get(keyword)) in {int, float} and not holds(Decimal(str(value)), Decimal(str(schema[keyword]))):
+            yield fault.format(schema[keyword])
+
+
+def _breaks_pattern(text: str, pattern: str) -> bool:
+    if len(text) > _MAX_MATCHED_CHARS or _REPEATED_GROUP.search(pattern):
+        return False
+    try:
+        return re.search(pattern, text) is None
+    except re.error:  # Pydantic's patterns may be in another dialect
+        return False
 
 
 def _parts(value: Any, schema: Schema) -> Iterator[tuple[int | str, Any, Subschema]]:

@@ -1,11 +1,13 @@
 """Run a tool with the arguments that an approver has edited."""
 
 import inspect
+import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, time
+from decimal import Decimal
 from functools import partial
 from types import NoneType
-from typing import Any, Final
+from typing import Annotated, Any, Final, TypeAliasType, Union, get_args, get_origin
 
 import msgspec
 
@@ -16,6 +18,17 @@ from wsaios.kernel.errors import InvalidInput
 from wsaios.kernel.functions.edited_values import with_whole_numbers
 
 _FORMATS: Final = {datetime: "date-time", time: "time"}
+_KEYWORDS: Final = {
+    "gt": ["exclusiveMinimum"],
+    "ge": ["minimum"],
+    "lt": ["exclusiveMaximum"],
+    "le": ["maximum"],
+    "multiple_of": ["multipleOf"],
+    "min_length": ["minLength", "minItems", "minProperties"],
+    "max_length": ["maxLength", "maxItems", "maxProperties"],
+    "pattern": ["pattern"],
+}
+"""JSON Schema's keywords for the constraints that msgspec, Pydantic and annotated-types name alike."""
 
 
 class UnfitEdit(Exception):  # it is a verdict
@@ -32,8 +45,45 @@ def check_editable(function: Callable[..., Any], editable: Sequence[str]) -> Non
 
 def schemas_of(function: Callable[..., Any], names: Iterable[str]) -> dict[str, dict[str, Any]]:
     """Return the JSON Schemas of those of these parameters that have an annotation."""
-    annotations = {name: _named_parameters(function)[name].annotation for name in names}
-    return {name: _schema_of(kind) for name, kind in annotations.items() if kind is not inspect.Parameter.empty}
+    parameters = [_named_parameters(function)[name] for name in names]
+    return {
+        parameter.name: _constrained(_schema_of(parameter.annotation), _constraints_of(parameter))
+        for parameter in parameters
+        if parameter.annotation is not parameter.empty
+    }
+
+
+def _constrained(schema: dict[str, Any], constraints: dict[str, Any]) -> dict[str, Any]:
+    if "anyOf" in schema:
+        return schema | {"anyOf": [option | constraints for option in schema["anyOf"]]}
+    return schema | constraints
+
+
+def _constraints_of(parameter: inspect.Parameter) -> dict[str, Any]:
+    """Return the keywords for constraints such as ``Field(le=500)``, which a framework applies only to the model."""
+    markers = _markers_in(parameter.annotation)
+    if (fields := sys.modules.get("pydantic.fields")) and isinstance(parameter.default, fields.FieldInfo):
+        markers.append(parameter.default)
+    keywords: dict[str, Any] = {}
+    for marker in markers:
+        for constraint in (marker, *getattr(marker, "metadata", ())):
+            for attribute, names in _KEYWORDS.items():
+                limit = getattr(constraint, attribute, None)
+                # A bound may also be a date, which JSON Schema can't express.
+                if isinstance(limit, str if attribute == "pattern" else int | float | Decimal):
+                    keywords |= dict.fromkeys(names, float(limit) if isinstance(limit, Decimal) else limit)
+    return keywords
+
+
+def _markers_in(annotation: Any) -> list[Any]:
+    """Return the metadata of an `Annotated` type, which may also be optional or have an alias."""
+    origin = get_origin(annotation)
+    if isinstance(annotation, TypeAliasType):
+        return _markers_in(annotation.__value__)
+    if origin is Annotated:
+        return [*_markers_in(annotation.__origin__), *annotation.__metadata__]
+    options = [option for option in get_args(annotation) if option is not NoneType]
+    return _markers_in(options[0]) if origin is Union and len(options) == 1 else []
 
 
 def _schema_of(annotation: Any) -> dict[str, Any]:

@@ -107,7 +107,7 @@ async def test_a_whole_number_with_a_fraction_of_zero_is_paid_as_an_integer(sche
 
 
 async def test_a_value_that_only_the_tool_can_check_denies_the_call(scheduler):
-    async def pay_order(order: Annotated[str, msgspec.Meta(pattern="^A")], amount: Decimal) -> str:
+    async def pay_order(order: Annotated[str, msgspec.Meta(pattern="^(A)+")], amount: Decimal) -> str:
         return await pay(order, amount)
 
     task = await start(scheduler, paying([step(approval=True, editable=["order"])(pay_order)]))
