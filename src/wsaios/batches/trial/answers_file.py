@@ -11,6 +11,7 @@ from wsaios.batches.trial.values import NONE, as_shown, has_answer
 from wsaios.kernel.errors import InputError
 from wsaios.kernel.message import Message, option
 from wsaios.kernel.reports.views import amount
+from wsaios.tables.excel.cells import shown_texts
 from wsaios.tables.files.opening import open_source
 from wsaios.tables.formats.header import folded
 from wsaios.tables.formats.mapping import missing_column, row_id
@@ -54,13 +55,17 @@ class InputIds:
         self.rows_name = "the input's rows" if limit is None else f"the input's first {amount(limit, 'row')}"
         self.columns: list[str] = []
         self.numbers: dict[str, int] = {}
+        shown_ids: dict[str, int] = {}
         for row in islice(table.rows(), limit):
+            if column is not None and (shown := shown_texts(row.values, row.formats).get(column)):
+                shown_ids[shown] = row.number
             self.numbers[str(row.number if column is None else row_id(row, column, source=source.name))] = row.number
             self.columns = self.columns or list(row.values)
             self.count = row.number
         self._folder = f"/{source.path.name}/" if table.kind == "documents" else None
         self.spelling_hint = "" if self._folder is None else _PATH_HINT
-        self._by_plain_id = {self._plain(input_id): number for input_id, number in self.numbers.items()}
+        # A results file in CSV has a workbook's ids as they are shown, such as 00417.
+        self._by_plain_id = {self._plain(input_id): number for input_id, number in (shown_ids | self.numbers).items()}
 
     def number_of(self, given: str) -> int | None:
         """Return the number of the row with this id. A document's path may also start at or above its folder."""

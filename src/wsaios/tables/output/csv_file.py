@@ -22,21 +22,26 @@ _WARNINGS: Final = {
 def write_csv(table: Table, path: Path) -> list[str]:
     """Write RFC 4180 CSV with a header row, and return warnings for the user."""
     counts: Counter[str] = Counter()
+    shown: dict[str, str] = {}
     # Without the byte order mark, Excel reads the file in the system's legacy encoding.
     with path.open("w", encoding="utf-8-sig", newline="") as file:
         writer = csv.writer(file, delimiter=table.style.delimiter)
         writer.writerow([_cell(name, "", counts, once=name in table.escaped_once) for name in table.columns])
         # A field holds a part of the result, so it is escaped like the result.
         rules = [(_kind_of(name, table), name in table.escaped_once) for name in table.columns]
-        for row in table.shown_rows():
+        for row in table.shown_rows(shown):
             values = map(_with_decimal_comma, row) if table.style.decimal_comma else row
             cells = zip(rules, values, strict=True)
             writer.writerow([_cell(value, kind, counts, once=once) for (kind, once), value in cells])
-    return [
+    warnings = [
         f"{warning.format(amount(counts[kind], 'cell'))}; .xlsx and .parquet keep such text unchanged"
         for kind, warning in _WARNINGS.items()
         if counts[kind]
     ]
+    if shown:
+        cells_like = f"cells such as {next(iter(shown.values())):.40}"
+        warnings.append(f"{cells_like} are written as the workbook shows them; .jsonl and .parquet have bare numbers")
+    return warnings
 
 
 def _with_decimal_comma(value: object) -> object:

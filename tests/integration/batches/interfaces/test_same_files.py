@@ -144,6 +144,16 @@ def test_a_messy_workbook_comes_back_with_its_own_cells(job):
     assert "shown" not in job.get("/results").json()["items"][0]
 
 
+def test_a_workbooks_results_in_csv_serve_as_its_right_answers(job):
+    job = job("in.xlsx", workbook(), "id")
+    job.written("csv").rename("checked.csv")
+    assert "are written as the workbook shows them" in job.output
+
+    graded = columns_of(job.written("jsonl", "--expect-file", "checked.csv"))
+
+    assert graded["correct"] == [True, None, True]
+
+
 def test_a_german_csv_file_comes_back_with_its_decimal_mark(job):
     job = job("in.csv", GERMAN.encode("cp1252"))
     job.upload(encoding="cp1252")
@@ -155,6 +165,9 @@ def test_a_german_csv_file_comes_back_with_its_decimal_mark(job):
     assert files["csv"]["correct"] == ["true", "", "true", "true"]
     assert job.get("/summary").json()["accuracy"]["share"] == 1
     assert Path("results.csv").read_text("utf-8-sig").startswith("id;result;")
+    assert "the results have" not in job.output
+    job.written("csv", "--encoding", "cp1252")
+    assert "the results have semicolons and decimal commas" in job.output
 
 
 @pytest.mark.parametrize(
@@ -177,6 +190,15 @@ def test_an_expected_amount_with_two_readings_is_refused(job):
     job.written("csv", status=2)
     assert "for 1250, add --decimal" in job.output
     assert columns_of(job.written("csv", "--decimal", ","))["correct"] == ["true"]
+
+
+def test_an_expected_none_is_not_noted_as_an_unreadable_number(job):
+    job = job("in.csv", b"Nr,Text,Betrag\n1,large,1250\n2,small,none\n3,rate,soon\n")
+
+    job.written("jsonl")
+
+    assert "'soon'" in job.output
+    assert "'none'" not in job.output
 
 
 def test_the_rows_of_a_sample_have_their_numbers_in_the_file(job):
