@@ -37,7 +37,7 @@ from wsaios.server.rest.batch_models import FilePreview, UploadForm
 from wsaios.server.rest.spelling import field_spelling
 from wsaios.server.uploaded_file import UploadedFile
 from wsaios.tables.formats.mapping import row_id
-from wsaios.tables.output.input_style import note_assumed_comma
+from wsaios.tables.output.input_style import PARQUET_SCHEMA_KEY, note_assumed_comma
 from wsaios.tables.source import InputTable
 
 MAX_ID_LENGTH: Final = 256
@@ -72,6 +72,7 @@ class UploadPlan:
         self.id_column = plan.request.id_column
         self.count = plan.checked.rows
         self.notes = _spelled(notes)
+        self._parquet_schema = _parquet_schema(plan.table)
         self.definition = definition_options(plan.intake, plan.request.then)
         # A row that fails without a call can only be stored with its columns.
         stores = bool(plan.table.findings.failed_rows) or plan.request.store_columns
@@ -90,6 +91,7 @@ class UploadPlan:
             meta = plan.meta() | {"name": None, "key": None, "method": None}
         # A browser sends a quotation mark in a file's name as %22.
         meta["file"] = plan.file.path.name.replace("%22", '"')[:_MAX_NAME_CHARS] or None
+        meta[PARQUET_SCHEMA_KEY] = self._parquet_schema
         meta["file_digest"] = plan.checked.digest
         meta["notes"] = _spelled(plan.table.notes) or None
         return {name: value for name, value in meta.items() if value is not None}
@@ -133,6 +135,14 @@ class UploadPlan:
 
     def _entries(self) -> Iterator[InputEntry]:
         return entries(self._plan.table.rows(), self._plan.intake)
+
+
+def _parquet_schema(table: InputTable) -> str | None:
+    if table.kind != "parquet":
+        return None
+    from wsaios.tables.output.stored_parquet import encoded_schema  # noqa: PLC0415  # an extra
+
+    return encoded_schema(table)
 
 
 def preview_file(form: UploadForm) -> FilePreview:

@@ -68,7 +68,7 @@ class ArrowRows:
 
     def __init__(self, stream: IO[bytes]) -> None:
         file = pq.ParquetFile(stream, buffer_size=_BUFFER_BYTES, pre_buffer=False)
-        self._schema = file.schema_arrow
+        self.schema = file.schema_arrow
         self.names = file.schema_arrow.names
         self._batches = file.iter_batches(_BATCH_ROWS, use_threads=False)
         self._batch: Any = ()
@@ -88,7 +88,7 @@ class ArrowRows:
                     self._batch = following
                 parts.append(self._batch.slice(start - self._first, end - start))
                 start += len(parts[-1])
-        return list(pa.Table.from_batches(parts, self._schema).select(names).columns)
+        return list(pa.Table.from_batches(parts, self.schema).select(names).columns)
 
 
 def _check_size(stream: IO[bytes], source: str, max_bytes: int) -> None:

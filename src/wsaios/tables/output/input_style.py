@@ -10,6 +10,8 @@ from wsaios.tables.table import Table
 
 STYLE_KEY: Final = "input_style"
 """The key of an `InputStyle` in a batch's metadata."""
+PARQUET_SCHEMA_KEY: Final = "parquet_schema"
+"""The key of an uploaded Parquet file's `encoded_schema` there."""
 _DELIMITERS: Final = ",;\t|"
 
 

@@ -4,9 +4,12 @@ import csv
 import io
 import json
 from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from pathlib import Path
 
 import openpyxl
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from tests.acceptance.model_service import chat
@@ -142,6 +145,45 @@ def test_a_messy_workbook_comes_back_with_its_own_cells(job):
     first = job.get("/results", keep_columns=True).json()["items"][0]
     assert first["shown"] == {"id": "007", "zip": "01068", "Betrag": "1.5%", "took": "1:30:00"}
     assert "shown" not in job.get("/results").json()["items"][0]
+
+
+def test_a_parquet_file_comes_back_with_its_own_types(job):
+    due = date(2026, 3, 4)
+    columns = {
+        "Nr": pa.array([1, 2, 3], pa.int16()),
+        "Text": ["rate", "", "share"],
+        "Betrag": [Decimal("1.500"), None, Decimal("0.075")],
+        "due": [due, due, None],
+        "at": pa.array([NOON] * 3, pa.timestamp("ns", "Europe/Berlin")),
+        "opens": [time(8, 15), None, time(9)],
+        "took": [timedelta(hours=26), None, timedelta(seconds=-1.5)],
+        "weight": pa.array([0.7, 1, None], pa.float32()),
+        "team": pa.array(["a", "b", "a"]).dictionary_encode(),
+        "note": pa.array(["a", None, "b"], pa.string_view()),
+        "scan": [b"\xff", b"", None],
+        "lines": [[{"due": due}], [], None],
+        "prices": pa.array([[("a", Decimal("1.10"))], [], None], pa.map_(pa.string(), pa.decimal128(5, 2))),
+    }
+    pq.write_table(table := pa.table(columns), content := io.BytesIO())
+    job = job("in.parquet", content.getvalue())
+    job.upload()
+
+    for suffix in FORMATS:
+        both_files(job, suffix)
+
+    assert pq.read_table("download.parquet", columns=list(columns)).equals(table)
+
+
+def test_a_parquet_column_of_fixed_size_comes_back_as_lists(job):
+    vectors = pa.array([[0.5, 1.5]], pa.list_(pa.float32(), 2))
+    pq.write_table(pa.table({"Nr": [1], "Text": ["rate"], "vector": vectors}), content := io.BytesIO())
+    job = job("in.parquet", content.getvalue())
+    job.upload(expect="")
+
+    column = pq.read_table(job.downloaded("parquet"))["vector"]
+
+    assert column.to_pylist() == [[0.5, 1.5]]
+    assert pa.types.is_list(column.type)
 
 
 def test_a_workbooks_results_in_csv_serve_as_its_right_answers(job):
