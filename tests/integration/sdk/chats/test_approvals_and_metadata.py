@@ -53,7 +53,7 @@ async def test_only_a_call_that_waits_can_be_approved(scheduler):
 
 async def test_a_tool_that_does_not_take_its_edit_was_not_run(scheduler):
     @step(approval=True, editable=["order"])
-    async def cancel(order: Annotated[str, msgspec.Meta(pattern="^A")]) -> str:
+    async def cancel(order: Annotated[str, msgspec.Meta(pattern="^(A)+")]) -> str:
         return "cancelled"
 
     async def cancel_order(context: Context, chat: str) -> str:
