@@ -161,6 +161,9 @@ def test_an_amount_takes_a_decimal_comma_and_outlasts_a_pause(page, key, http):
     amount.fill("4000")
     press(page, "Approve")
     expect(refusal_beside(page, "Approve with amount")).to_have_text("Approve with amount: must be at most 1000")
+    amount.fill("1.250")
+    press(page, "Approve")
+    expect(refusal_beside(page, "Approve with amount")).to_contain_text("two ways. Enter 1250 or 1.25.")
     amount.fill("40,50")
     press(page, "Pause")
     press(page, "Resume")
@@ -323,6 +326,42 @@ def test_a_budget_keeps_the_limit_that_exists_and_says_that_a_tenant_is_new(serv
     expect(dialog).to_have_count(0)
     budget = ok(served.http.get(f"/quotas/{tenant}"))
     assert (budget["cost"], budget["tokens"]) == (9, 5000)
+
+
+def test_a_budget_that_is_typed_with_a_decimal_comma_is_not_multiplied(served, page, tenant):
+    open_page(page, ADMIN_KEY, "#/administration")
+    press(page, "Set a budget")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Tenant").fill(tenant)
+    dialog.get_by_label("Maximum cost").press_sequentially("0,10")
+    press(page, "Save")
+    expect(dialog).to_have_count(0)
+    assert ok(served.http.get(f"/quotas/{tenant}"))["cost"] == 0.1
+
+
+def test_a_cap_takes_a_decimal_comma_unless_that_could_separate_thousands(page, key, http, tmp_path):
+    fill_form(page, key, tmp_path)
+    cap = page.get_by_label("Maximum cost")
+    cap.press_sequentially("1,500")
+    press(page, "Start batch")
+    expect(page.locator(".field", has=cap)).to_contain_text("1,500 can be read in two ways")
+    cap.clear()
+    cap.press_sequentially("150,50")
+    press(page, "Start batch")
+    page.wait_for_url("**/batches/*")
+    (batch,) = ok(http.get("/batches"))["items"]
+    assert ok(http.get(f"/batches/{batch['id']}"))["definition"]["max_cost"] == 150.5
+
+
+def test_a_refusal_does_not_stay_behind_the_forms_footer(page, key, tmp_path):
+    fill_form(page, key, tmp_path)
+    cap = page.get_by_label("Maximum cost")
+    cap.fill("1e10")
+    cap.evaluate("input => scrollBy(0, input.getBoundingClientRect().bottom - innerHeight + 5)")
+    press(page, "Start batch")
+    expect(cap).to_be_focused()
+    refusal = page.locator(".refusal").bounding_box()
+    assert refusal["y"] + refusal["height"] <= page.locator(".new-batch footer").bounding_box()["y"]
 
 
 def test_revoking_a_tenants_only_key_offers_to_pause_its_schedules(served, page, tenant, http):

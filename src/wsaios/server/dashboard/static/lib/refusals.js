@@ -22,8 +22,9 @@ const pathOfControl = (control) => pathOf(control.dataset.field ?? control.name)
 /** Return the control for a field of the request, or for the innermost value that contains that field. */
 function controlFor(form, field) {
   const controls = [...form.querySelectorAll(CONTROLS)].filter((control) => control.labels?.length);
+  const named = controls.find((control) => control.name === field);
   const around = controls.filter((control) => pathOf(field).startsWith(pathOfControl(control)));
-  return around.sort((one, other) => pathOfControl(other).length - pathOfControl(one).length)[0];
+  return around.sort((one, other) => pathOfControl(other).length - pathOfControl(one).length)[0] ?? named;
 }
 
 const labelOf = (control) =>

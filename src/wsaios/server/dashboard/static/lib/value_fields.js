@@ -4,6 +4,7 @@
 import { h } from "./dom.js";
 import { text } from "./format.js";
 import { t } from "./language.js";
+import { integerJson, isAmbiguous, numberJson, numberProblem } from "./typed_numbers.js";
 
 function isJson(words) {
   try {
@@ -24,7 +25,7 @@ function submitOnEnter(event) {
 }
 
 // Each kind of control has its `tag` and `attributes`, the `initial` text for a default, and `toJson` for what it holds.
-// `toJson` returns null for a text that it cannot read, and `problem` then says why.
+// `toJson` returns null for a text that it cannot read, and `problem` of that text says why.
 
 const choiceControl = (choices) => ({
   tag: "select",
@@ -34,7 +35,7 @@ const choiceControl = (choices) => ({
   ],
   initial: JSON.stringify,
   toJson: (words) => words || null,
-  problem: t("Enter a value."),
+  problem: () => t("Enter a value."),
 });
 
 const textControl = () => ({
@@ -50,28 +51,12 @@ const optionalTextControl = () => ({
   toJson: (words) => JSON.stringify(words || null),
 });
 
-const NUMBER = /^([-+]?)(\d*)(?:[.,](\d*))?([eE][-+]?\d+)?$/;
-// In one country or another, these have a separator of thousands.
-const GROUPED_BY_COMMA = /^[-+]?[1-9]\d{0,2},\d{3}$/;
-const GROUPED_BY_POINT = /^[-+]?[1-9]\d{0,2}\.\d{3}$/;
-
-/** Return a number as JSON with the same digits, or null. JSON itself has no decimal comma, .5, 5., +5 or 05. */
-function numberJson(words) {
-  const [, sign, whole, fraction, exponent = ""] = NUMBER.exec(words) ?? [];
-  if ((!whole && !fraction) || GROUPED_BY_COMMA.test(words)) return null;
-  return `${sign.replace("+", "")}${BigInt(whole)}${fraction ? `.${fraction}` : ""}${exponent}`;
-}
-
-function integerJson(words) {
-  const json = GROUPED_BY_POINT.test(words) ? null : numberJson(words)?.replace(/\.0+$/, "");
-  return json && Number.isInteger(Number(json)) ? json : null;
-}
-
 function numberControl(types) {
   const isWhole = !types.includes("number") && !types.includes("decimal");
   function toJson(typed) {
     const words = typed.trim();
     if (!words && types.includes("null")) return "null";
+    if (isAmbiguous(words)) return null;
     const json = isWhole ? integerJson(words) : numberJson(words);
     // As text, a decimal keeps all its digits.
     return json && types.includes("decimal") ? JSON.stringify(json) : json;
@@ -81,7 +66,7 @@ function numberControl(types) {
     attributes: { inputmode: "decimal" },
     initial: (value) => (value === null ? "" : text(value)),
     toJson,
-    problem: isWhole ? t("Enter a whole number, such as 1250.") : t("Enter a number, such as 1250 or 0.5."),
+    problem: (typed) => (isWhole ? t("Enter a whole number, such as 1250.") : numberProblem(typed.trim())),
   };
 }
 
@@ -93,7 +78,7 @@ function jsonControl({ takesText }) {
     format: takesText ? t("JSON or text") : "JSON",
     initial: JSON.stringify,
     toJson: (words) => (isJson(words) ? words : otherwise(words)),
-    problem: t("Enter JSON, such as {0}.", "[1, 2]"),
+    problem: () => t("Enter JSON, such as {0}.", "[1, 2]"),
   };
 }
 

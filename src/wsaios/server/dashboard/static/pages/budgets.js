@@ -1,7 +1,7 @@
 // A tenant's budget: its quota on cost and tokens, beside what it has spent.
 import { get, items, put, remove } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { field, fieldRow, numbersIn } from "../lib/fields.js";
+import { DECIMAL, field, fieldRow, numbersIn } from "../lib/fields.js";
 import { formDialog } from "../lib/form_dialog.js";
 import { moment, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
@@ -36,8 +36,8 @@ export const budgetFacts = (budget) =>
     [t("Resets"), budget.resets_at && moment(budget.resets_at)],
   );
 
-const amountField = (name, label, step) =>
-  field(label, "input", { type: "number", name, min: 0, step, placeholder: t("No limit") });
+const amountField = (name, label, attributes) =>
+  field(label, "input", { ...attributes, name, placeholder: t("No limit") });
 
 /** Put a budget into the fields. They hold only stored amounts, so that saving does not copy the configuration's. */
 function fillAmounts(inputs, budget) {
@@ -67,8 +67,8 @@ export async function budgetDialog(signal, tenant) {
   const known = tenant ? [tenant] : await knownTenants();
   const current = h("div", { role: "status" });
   const amounts = fieldRow(
-    amountField("cost", costLabel(currencyOf()), "any"),
-    amountField("tokens", t("Token budget"), 1),
+    amountField("cost", costLabel(currencyOf()), DECIMAL),
+    amountField("tokens", t("Token budget"), { type: "number", min: 0 }),
   );
   const inputs = [...amounts.querySelectorAll("input")];
   let chosen = tenant;

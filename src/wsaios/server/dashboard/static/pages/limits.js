@@ -1,7 +1,7 @@
 // The limits and the budget that apply to a key's work. A global admin sees all limits, and changes them.
 import { get, items, patch } from "../lib/api.js";
 import { h, update } from "../lib/dom.js";
-import { field, fieldRow } from "../lib/fields.js";
+import { DECIMAL, field, fieldRow, numbersIn } from "../lib/fields.js";
 import { dialogButton, formDialog } from "../lib/form_dialog.js";
 import { duration, number } from "../lib/format.js";
 import { t } from "../lib/language.js";
@@ -29,7 +29,7 @@ function bounds({ limit, running, used, allowed, is_shared }) {
 }
 
 const numberField = (label, name, value, attributes, hint) =>
-  field(label, "input", { type: "number", name, min: 0, step: "any", value, ...attributes }, hint);
+  field(label, "input", { ...DECIMAL, name, value, ...attributes }, hint);
 
 const storedLimit = ({ limit, stored }) => stored ?? { on: limit.on, running: {}, rates: {} };
 
@@ -50,7 +50,7 @@ function limitFields(view) {
       "tasks",
       stored.running.tasks,
       running.tasks,
-      { step: 1, max, "data-field": "limits.0.running.tasks" },
+      { type: "number", min: 0, max, "data-field": "limits.0.running.tasks" },
       maxHint,
     ),
     Object.entries(rateLabels()).map(([unit, label]) =>
@@ -69,11 +69,11 @@ function limitFields(view) {
 
 /** Return a limit with the form's amounts. It keeps what the form has no field for, such as a burst or a resource. */
 function editedLimit(limit, data) {
-  const running = { ...limit.running, tasks: data.get("tasks") ? Number(data.get("tasks")) : undefined };
+  const running = { ...limit.running, tasks: numbersIn(data, "tasks").tasks };
   const rates = { ...limit.rates };
   for (const unit of Object.keys(rateLabels())) {
-    const rate = { ...rates[unit], amount: Number(data.get(unit)), per_s: Number(data.get(`${unit}_per_s`)) };
-    rates[unit] = data.get(unit) ? rate : undefined;
+    const { [unit]: amount, [`${unit}_per_s`]: per_s } = numbersIn(data, unit, `${unit}_per_s`);
+    rates[unit] = amount === undefined ? undefined : { ...rates[unit], amount, per_s };
   }
   return { ...limit, running, rates };
 }

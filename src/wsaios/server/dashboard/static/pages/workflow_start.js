@@ -1,7 +1,7 @@
 // The form that starts a run of one version of a published workflow.
 import { request } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { field } from "../lib/fields.js";
+import { field, numbersIn } from "../lib/fields.js";
 import { text } from "../lib/format.js";
 import { t } from "../lib/language.js";
 import { fieldError } from "../lib/refusals.js";
@@ -37,7 +37,7 @@ function inputField(name, declaration) {
     if (hasDefault && input.value === initial) return {};
     if (!hasDefault && !input.value) return { error: fieldError(input.name, t("Enter a value.")) };
     const json = control.toJson(input.value);
-    if (json === null) return { error: fieldError(input.name, control.problem) };
+    if (json === null) return { error: fieldError(input.name, control.problem(input.value)) };
     return { member: `${JSON.stringify(name)}: ${json}` };
   }
 
@@ -54,7 +54,7 @@ export function startForm(workflow, version, definition) {
     const errors = inputs.flatMap(({ error }) => error ?? []);
     if (errors.length) throw new AggregateError(errors);
     const members = inputs.flatMap(({ member }) => member ?? []).join(", ");
-    const maxCost = form.elements.max_cost.value ? Number(form.elements.max_cost.value) : null;
+    const maxCost = numbersIn(new FormData(form), "max_cost").max_cost ?? null;
     const target = `"workflow": ${JSON.stringify(workflow)}, "version": ${version.number}`;
     const body = `{${target}, "max_cost": ${maxCost}, "input": {${members}}}`;
     const headers = { "Content-Type": "application/json" };

@@ -1,7 +1,7 @@
 // The form fields for a batch's caps on cost and tokens.
 import { get, patch, post } from "../../lib/api.js";
 import { h, refresh } from "../../lib/dom.js";
-import { field, fieldRow, numbersIn } from "../../lib/fields.js";
+import { DECIMAL, field, fieldRow, numbersIn } from "../../lib/fields.js";
 import { dialogButton, formDialog } from "../../lib/form_dialog.js";
 import { t } from "../../lib/language.js";
 import { busy } from "../../lib/widgets.js";
@@ -12,7 +12,7 @@ export const costField = (currency, attributes, hint) =>
   field(
     costLabel(currency),
     "input",
-    { type: "number", name: "max_cost", min: 0, step: "any", placeholder: t("No limit"), ...attributes },
+    { ...DECIMAL, name: "max_cost", placeholder: t("No limit"), ...attributes },
     hint,
   );
 

@@ -1,6 +1,6 @@
 // Choose how a new batch runs, beside the estimated cost of each way.
 import { h } from "../../lib/dom.js";
-import { field, fieldRow, numbersIn } from "../../lib/fields.js";
+import { DECIMAL, field, fieldRow, numbersIn } from "../../lib/fields.js";
 import { number } from "../../lib/format.js";
 import { t } from "../../lib/language.js";
 import { currencyOf, money } from "../../lib/usage.js";
@@ -36,7 +36,7 @@ export const wayFields = () => [
     field(
       t("Finish within (hours)"),
       "input",
-      { type: "number", name: "hours", min: 0.01, step: "any", placeholder: t("No limit") },
+      { ...DECIMAL, name: "hours", "data-field": "finish_within_s", placeholder: t("No limit") },
       t("Rows that the provider is too slow for are then sent directly, at the full price."),
     ),
   ),
