@@ -36,6 +36,7 @@ from wsaios.server.attachments import UploadedAttachments
 from wsaios.server.rest.batch_models import FilePreview, UploadForm
 from wsaios.server.rest.spelling import field_spelling
 from wsaios.server.uploaded_file import UploadedFile
+from wsaios.tables.excel.cells import shown_texts
 from wsaios.tables.formats.mapping import row_id
 from wsaios.tables.output.input_style import PARQUET_SCHEMA_KEY, note_assumed_comma
 from wsaios.tables.source import InputTable
@@ -168,7 +169,8 @@ def _preview(table: InputTable, count: int) -> FilePreview:
     def text(value: object) -> str:
         return as_text(value)[:_SHOWN_CHARS]
 
-    rows = [row.as_shown().values for row in islice(table.rows(), min(count, _SEARCHED_ROWS))]
+    first_rows = islice(table.rows(), min(count, _SEARCHED_ROWS))
+    rows = [row.as_shown().values | shown_texts(row.values, row.formats) for row in first_rows]
     columns = list(dict.fromkeys(name for row in rows for name in row))
     shown = [[text(row.get(name, "")) for name in columns] for row in rows[:_SHOWN_ROWS]]
     findings = table.findings

@@ -39,13 +39,15 @@ def test_a_preview_has_the_columns_and_an_estimate_the_first_prompts(http):
 
 def test_a_preview_shows_numbers_as_a_prompt_gets_them(http):
     book = openpyxl.Workbook()
-    book.active.append(["text"])
-    book.active.append([2134])
+    book.active.append(["text", "not sent"])
+    book.active.append([2134, 0.075])
     book.active["A2"].number_format = "00000"
+    book.active["B2"].number_format = "0.0%"
     book.save(buffer := io.BytesIO())
     file = {"file": ("in.xlsx", buffer.getvalue())}
-    assert ok(http.post("/batches/preview/upload", files=file))["rows"] == [["02134"]]
-    assert ok(http.post("/batches/estimate/upload", data=FORM, files=file))["preview"]["rows"] == [["02134"]]
+    shown = [["02134", "7.5%"]]
+    assert ok(http.post("/batches/preview/upload", files=file))["rows"] == shown
+    assert ok(http.post("/batches/estimate/upload", data=FORM, files=file))["preview"]["rows"] == shown
 
 
 def test_an_estimate_counts_the_system_text_of_the_model_and_shows_only_that_of_the_batch(served):
