@@ -8,10 +8,11 @@ import pytest
 from tests.integration.server.access.service import flow, hold, started
 from tests.polling import eventually
 from tests.servers.redis import MISSING, RedisServer
-from wsaios import ModelOutput, Rate
+from wsaios import Context, ModelOutput, Rate
 from wsaios.config.file import read_config
 from wsaios.config.sections.access import AccessConfig
 from wsaios.kernel.errors import Forbidden, InputError, InvalidInput, QuotaExceeded, RateLimited
+from wsaios.kernel.ids import decode
 from wsaios.scheduler import requests
 from wsaios.server.access.gate import Access
 from wsaios.server.access.identity import Identity, Role
@@ -79,6 +80,18 @@ async def test_a_tenant_that_has_used_its_tokens_or_money_waits_for_the_next_per
             await service.a.submit()
         assert 0 < caught.value.retry_after_s <= 86_400
         await service.b.submit()
+
+
+async def test_a_spent_budget_does_not_keep_an_approval_from_its_task():
+    async def refund(context: Context) -> str:
+        return await context.wait_for("approve")
+
+    async with started(URL, "[access.quotas.a]\ntokens = 0", {"refund": refund}) as service:
+        task = await service.scheduler.submit("refund", tenant="a")
+        with pytest.raises(QuotaExceeded, match="tokens = 0"):
+            await service.a.submit()
+        await service.a.ask(requests.SignalTask(decode(task.id), "approve", "yes"))
+        assert await task.result() == "yes"
 
 
 def test_periods_are_calendar_days_and_months():
