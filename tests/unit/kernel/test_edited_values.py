@@ -5,6 +5,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from functools import partial
+from types import SimpleNamespace
 from typing import Annotated, Any, Literal
 from uuid import UUID
 
@@ -89,3 +90,11 @@ def test_the_constraints_that_hold_for_the_model_hold_for_an_edit(annotation, de
 @pytest.mark.parametrize("pattern, text", [("^(a+)+$", "ab"), ("^a*$", "a" * 256 + "b"), (r"^\p{L}$", "1")])
 def test_the_scheduler_leaves_out_a_pattern_that_may_be_slow_or_is_not_pythons(pattern, text):
     assert not fault_in_value(text, {"pattern": pattern})
+
+
+def test_an_ordinary_default_is_no_constraint():
+    default = SimpleNamespace(max_length=1)
+
+    def tool(value: str = default): ...
+
+    assert schemas_of(tool, ["value"]) == {"value": {"type": "string"}}
