@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from wsaios.batches.sharing.joined_runs import adds_no_work
-from wsaios.batches.sharing.ledger_sharing import WORKFLOW_RUN, is_batch_command
+from wsaios.batches.sharing.ledger_sharing import BATCH_RUN_OF, WORKFLOW_RUN, is_batch_command
 from wsaios.kernel.errors import NeedsLeader
 from wsaios.ledger.leadership import COPY_OF, Holder
 from wsaios.scheduler import requests
@@ -34,8 +34,14 @@ def leader_status(scheduler: Scheduler) -> LeaderStatus:
         return LeaderStatus("self")
     if (leader := standby.leader) is None:
         return LeaderStatus("none", takes_over=standby.will_take_over)
-    name = leader.who.replace(COPY_OF, "worker of ", 1) if leader.who.startswith(COPY_OF) else leader.who
-    return LeaderStatus(_kind_of(leader), name, leader.pid, standby.will_take_over)
+    return LeaderStatus(_kind_of(leader), _public_name(leader), leader.pid, standby.will_take_over)
+
+
+def _public_name(leader: Holder) -> str:
+    """Return a name that every tenant may see. A batch's own name has that of its input file."""
+    if leader.who.startswith(BATCH_RUN_OF):
+        return "batch run"
+    return leader.who.replace(COPY_OF, "worker of ", 1) if leader.who.startswith(COPY_OF) else leader.who
 
 
 def _kind_of(leader: Holder) -> LeaderKind:

@@ -26,6 +26,8 @@ from wsaios.transport.retry import ConnectionLost
 if TYPE_CHECKING:
     from wsaios.batches.sharing.joined import JoinedHost
 
+BATCH_RUN_OF: Final = "batch run of "
+"""Precedes the name of its input in the name of a ``batch run`` that leads."""
 WORKFLOW_RUN: Final = "workflow run"
 """The name under which ``workflow run`` and ``workflow retry`` own a ledger."""
 _JOIN_AGAIN_TICKS: Final = 20
@@ -233,7 +235,7 @@ class LedgerSharing[R: Reached](ABC):
 
 def is_batch_command(holder: Holder) -> bool:
     """Return whether the leader is ``batch run``, `map` or a comparison. PostgreSQL records only its name."""
-    return holder.is_run or holder.who.startswith(("batch run of ", "wsaios.map", "wsaios compare"))
+    return holder.is_run or holder.who.startswith((BATCH_RUN_OF, "wsaios.map", "wsaios compare"))
 
 
 def is_other_workflow_command(holder: Holder) -> bool:
