@@ -196,6 +196,19 @@ def test_requests_that_only_read_never_migrate_a_ledger(url):
         assert client.state.get("colour") == "red"
 
 
+@pytest.mark.parametrize("release", ["65dde4a5b"], indirect=True)
+def test_a_dry_run_of_a_function_never_migrates_a_ledger(url, tmp_path):
+    (tmp_path / "job.py").write_text("def shout(text):\n    return text\n")
+    (tmp_path / "rows.csv").write_text("text\na\n")
+    words = ["batch", "run", "rows.csv", "--handler", "job:shout", "--out", "out.csv", "--dry-run", "--ledger", url]
+
+    done = forked.run([sys.executable, "-m", "wsaios", *words], cwd=tmp_path, capture_output=True, text=True)
+
+    assert "running 1 row" in done.stdout, done.stderr
+    with Client(url) as client, pytest.raises(errors.LedgerUnavailable, match="start a scheduler on it once"):
+        client.state.get("colour")
+
+
 @pytest.mark.parametrize("release", ["53d0bd8"], indirect=True)
 def test_the_workflow_command_finds_the_run_in_a_ledger_with_an_older_schema(url, ids):
     command = [sys.executable, "-m", "wsaios", "workflow", "run", ids["run"], "--detach", "--ledger", url]

@@ -178,8 +178,10 @@ def test_beside_a_batch_a_new_key_can_control_it_but_cannot_add_work(site, unuse
     command = start(site, *BATCH, *ON_OWN_SCHEDULER)
     service = site.start(*COMMANDS["serve"]).wait_for("won't take over")
     api = api_of(site, service, re.search(r"wsk_\w+", service.output)[0])
-    leader = f"batch run of rows.csv (pid {command.pid})"
+    leader = f"batch run (pid {command.pid})"
     assert leader in service.output
+    # Every tenant can read this, so it must not name the batch's file.
+    assert api.get("/leader").json() == {"kind": "batch", "name": "batch run", "pid": command.pid, "takes_over": False}
 
     submitted = api.post("/tasks", json={"handler": "model/chat", "arguments": {"prompt": "hello"}})
     for refused in (submitted, chat(api), api.put("/state/colour", json={"value": "red"})):
@@ -208,6 +210,13 @@ def test_beside_a_workflow_command_the_service_shows_its_run_and_refuses_gateway
     site.release("step")
     assert command.exit_status() == 0
     wait_for_leader(api, "none")
+
+
+def test_a_dry_run_of_a_function_works_beside_a_running_batch(sqlite_site):
+    start(sqlite_site, *BATCH, *ON_OWN_SCHEDULER)
+    dry_run = sqlite_site.start(*BATCH, "--dry-run")
+    assert dry_run.exit_status() == 0, dry_run.output
+    assert "5 rows for rows:work" in dry_run.output
 
 
 def test_a_batch_that_a_service_cannot_run_is_told_a_command_that_works(sqlite_site):

@@ -40,7 +40,7 @@ _PAUSED_BY_REPLACEMENT: Final = "replaced_batches"
 """The records, by id, of the batches that are paused only because another batch replaced them."""
 _NUMBERED_KEY: Final = re.compile(r"(.+)/[0-9]{1,9}")
 """The key under which a client uploads a further batch of the same plan: the plan's key and a number."""
-_LAST_NUMBERED: Final = "numbered_batches"
+LAST_NUMBERED: Final = "numbered_batches"
 """The collection of records that lead from a plan's key to its last numbered key."""
 
 
@@ -132,12 +132,12 @@ class BatchRunService:
             raise UnknownBatch(key)
         if numbered := _NUMBERED_KEY.fullmatch(key):
             plan_key = numbered[1]
-            await self._records.write([RecordChange(_LAST_NUMBERED, plan_key, key.encode())])
+            await self._records.write([RecordChange(LAST_NUMBERED, plan_key, key.encode())])
         return batch
 
     async def _newest(self, key: str) -> Batch | None:
         """Return the newest batch of a plan, whether it has the plan's key or a client has numbered it."""
-        numbered = [record.value.decode() for record in await self._records.get(_LAST_NUMBERED, [key])]
+        numbered = [record.value.decode() for record in await self._records.get(LAST_NUMBERED, [key])]
         batches = [await self._by_key(batch_key) for batch_key in (key, *numbered)]
         return max((batch for batch in batches if batch is not None), key=lambda batch: batch.id, default=None)
 
