@@ -22,13 +22,18 @@ class _Imported(NamedTuple):
     noted_ns: int
 
 
+class _Source(NamedTuple):
+    path: Path
+    digest: bytes
+
+
 class ImportedFiles:
     """Records the digest of a module's file when the first of its functions is registered."""
 
     def __init__(self) -> None:
         self._by_module: dict[str, _Imported] = {}
         self._defined_in: dict[str, str] = {}
-        self._imports: dict[tuple[tuple[str, int], ...], str] = {}
+        self._imports: dict[tuple[tuple[str, int], ...], dict[str, _Source]] = {}
 
     def note(self, handler: str, function: object) -> None:
         """Record the module that defines a handler's function, and the one that ``MODULE:FUNCTION`` names."""
@@ -43,38 +48,47 @@ class ImportedFiles:
                 self._by_module[name] = _Imported(spec, Path(file), _digest(Path(file)), time.time_ns())
 
     def edited(self, handlers: Iterable[str]) -> list[str]:
-        """Return the edited files of these handlers. Clients see them, so the folders above a package are left out."""
+        """Return the edited files of these handlers and of the project's modules that they import.
+
+        Clients see them, so the folders above a package are left out.
+        """
+        sources: dict[str, _Source | _Imported] = {}
+        for handler in handlers:
+            sources |= self._imports_of(handler)
+            sources |= {name: self._by_module[name] for name in self._modules_of(handler) & self._by_module.keys()}
         names = []
-        for module in {module for handler in handlers for module in self._modules_of(handler)}:
-            imported = self._by_module.get(module)
-            if imported is not None and _digest(imported.path) != imported.digest:
-                depth = module.count(".") + (2 if imported.path.stem == "__init__" else 1)
-                names.append("/".join(imported.path.parts[-depth:]))
+        for module, source in sources.items():
+            if _digest(source.path) != source.digest:
+                depth = module.count(".") + (2 if source.path.stem == "__init__" else 1)
+                names.append("/".join(source.path.parts[-depth:]))
         return sorted(names)
 
     def imports_revision(self, handler: str) -> dict[str, str]:
-        """Return the revision of the project's files that a handler imports, under its name; nothing if it has none.
+        """Return the revision of the project's files that a handler imports, under its name; nothing if it has none."""
+        sources = self._imports_of(handler)
+        digest = hashlib.sha256()
+        for name, source in sorted(sources.items()):
+            digest.update(name.encode() + source.digest)
+        return {IMPORTS + handler: f"source:{digest.hexdigest()[:32]}"} if sources else {}
 
-        Parsing them can take seconds, so it is put off until this is first called.
-        """
+    def _imports_of(self, handler: str) -> dict[str, _Source]:
+        """Parsing a handler's imports can take seconds, so it is put off until this is first called."""
         modules = sorted(self._modules_of(handler) & self._by_module.keys())
         key = tuple((module, self._by_module[module].noted_ns) for module in modules)
         if key and key not in self._imports:
-            self._imports[key] = _imports_digest(modules, min(noted_ns for _, noted_ns in key))
-        return {IMPORTS + handler: f"source:{digest}"} if (digest := self._imports.get(key)) else {}
+            self._imports[key] = _read_imports(modules, min(noted_ns for _, noted_ns in key))
+        return self._imports.get(key, {})
 
     def _modules_of(self, handler: str) -> set[str]:
         return {handler.rpartition(":")[0], self._defined_in.get(handler, "")}
 
 
-def _imports_digest(modules: list[str], noted_ns: int) -> str:
-    files = project_imports(modules)
-    digest = hashlib.sha256()
-    for name, path in sorted(files.items()):
+def _read_imports(modules: list[str], noted_ns: int) -> dict[str, _Source]:
+    sources = {}
+    for name, path in project_imports(modules).items():
         # This process may run the earlier text of a file that was edited since, which is then like no other.
-        content = token_bytes() if _was_edited(path, noted_ns) else _digest(path)
-        digest.update(name.encode() + content)
-    return digest.hexdigest()[:32] if files else ""
+        sources[name] = _Source(path, token_bytes() if _was_edited(path, noted_ns) else _digest(path))
+    return sources
 
 
 def _was_edited(path: Path, since_ns: int) -> bool:

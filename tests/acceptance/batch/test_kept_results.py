@@ -148,6 +148,30 @@ def test_overwrite_fresh_and_a_new_file_run_all_rows(project):
     assert project.shout("abcd", out="other.jsonl") == ["a", "b", "c", "d"]
 
 
+@pytest.mark.parametrize("option", ["--fresh", "--overwrite"])
+def test_an_earlier_input_gets_the_newest_results(project, option):
+    project.folder.write("style/base.py", "from pathlib import Path\nPREFIX = Path('prefix.txt').read_text()\n")
+    project.folder.write("prefix.txt", "old ")
+    project.shout("a")
+    project.folder.write("prefix.txt", "new ")
+    project.shout("ab", option)
+
+    assert project.shout("a") == []
+    assert project.results() == ["new A"]
+    assert project.shout("abc") == ["c"]
+    assert project.results() == ["new A", "new B", "new C"]
+
+
+def test_undoing_an_edit_and_a_new_row_brings_the_first_results_back(project):
+    project.shout("a")
+    project.set_prefix("new ")
+    project.shout("ab", "--overwrite")
+    project.set_prefix("")
+
+    assert project.shout("a") == []
+    assert project.results() == ["A"]
+
+
 def test_an_edit_in_an_imported_module_changes_the_function(project):
     project.shout("a")
     project.set_prefix("new ")
@@ -207,7 +231,10 @@ def test_the_rule_holds_on_a_running_scheduler(project):
         project.shout("ab", "--dry-run", "--json", handler="shout")
         assert project.done.json == {"rows": 2, "reused": 1, "to_run": 1}
         assert project.shout("ab", handler="shout") == ["b"]
-    project.set_prefix("new ")
+        assert "restart it" not in project.done.err
+        project.set_prefix("new ")
+        project.shout("ab", handler="shout", out="new.jsonl")
+        assert "before the edit of style/base.py" in project.done.err
     with worker():
         assert project.shout("abc", handler="shout", status=2) == []
         assert "the modules imported by shout changed" in project.done.err

@@ -4,6 +4,8 @@ import importlib
 import os
 import sys
 import time
+from importlib.util import spec_from_file_location
+from types import SimpleNamespace
 
 import pytest
 
@@ -48,6 +50,26 @@ def test_only_an_imported_file_changes_the_revision(job, tmp_path, name, changes
     (tmp_path / name).write_text(FILES[name] + "# edited")
 
     assert (noted(job).imports_revision("run") != before) == changes
+
+
+@pytest.mark.usefixtures("job")
+def test_imports_are_followed_into_an_editable_install_with_a_finder_of_its_own(tmp_path, monkeypatch):
+    package = tmp_path / "checkout" / "shop_kit"
+    package.parent.mkdir()
+    (tmp_path / "shop_kit").rename(package)
+    specs = {"shop_kit": spec_from_file_location("shop_kit", package / "__init__.py")}
+    finder = SimpleNamespace(find_spec=lambda name, *_: specs.get(name))
+    monkeypatch.setattr(sys, "meta_path", [*sys.meta_path, finder])
+
+    assert project_imports(["shop_job"])["shop_kit.prompts"] == package / "prompts.py"
+
+
+def test_an_edited_import_is_named_without_the_folders_above_its_package(job, tmp_path):
+    running = noted(job)
+    assert running.edited(["run"]) == []
+    (tmp_path / "shop_kit/tone/warm.py").write_text("")
+
+    assert running.edited(["run"]) == ["shop_kit/tone/warm.py"]
 
 
 def test_a_process_that_may_run_the_text_before_an_edit_does_not_claim_the_new_one(job, tmp_path):

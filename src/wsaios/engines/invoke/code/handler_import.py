@@ -5,7 +5,9 @@ import inspect
 import sys
 import traceback
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from importlib.machinery import PathFinder
+from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
@@ -61,14 +63,17 @@ def module_file(module: str, folder: Path) -> str | None:
     """Return the file of a module that is looked for in `folder` first, without importing anything."""
     if module in sys.modules:
         return getattr(sys.modules[module], "__file__", None)
-    folders = [str(folder), *sys.path]
-    file = None
-    for part in module.split("."):
-        if (spec := PathFinder.find_spec(part, folders)) is None:
-            return None
-        folders = list(spec.submodule_search_locations or ())
-        file = spec.origin
-    return file
+    top, *parts = module.split(".")
+    spec = PathFinder.find_spec(top, [str(folder), *sys.path])
+    if spec is None:
+        # An editable install may have a finder of its own, and no entry in `sys.path`.
+        with suppress(ImportError, ValueError):
+            installed = find_spec(top)
+            spec = installed if installed is not None and installed.has_location else None
+    for part in parts:
+        if spec is not None:
+            spec = PathFinder.find_spec(part, list(spec.submodule_search_locations or ()))
+    return None if spec is None else spec.origin
 
 
 def _module(name: str, text: str, folder: Path) -> ModuleType:
