@@ -172,6 +172,20 @@ def test_undoing_an_edit_and_a_new_row_brings_the_first_results_back(project):
     assert project.results() == ["A"]
 
 
+def test_another_function_takes_none_of_the_results_and_needs_no_option(project):
+    project.shout("a", handler="job:nothing")
+
+    assert project.shout("ab") == ["a", "b"]
+    assert project.results() == ["A", "B"]
+
+
+def test_a_file_takes_the_whole_batch_that_another_file_has_for_its_input(project):
+    project.shout("a")
+    project.shout("ab", out="other.jsonl")
+
+    assert project.shout("ab") == []
+
+
 def test_an_edit_in_an_imported_module_changes_the_function(project):
     project.shout("a")
     project.set_prefix("new ")

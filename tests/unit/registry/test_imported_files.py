@@ -64,6 +64,21 @@ def test_imports_are_followed_into_an_editable_install_with_a_finder_of_its_own(
     assert project_imports(["shop_job"])["shop_kit.prompts"] == package / "prompts.py"
 
 
+@pytest.mark.usefixtures("job")
+def test_a_relative_import_in_a_package_that_is_not_loaded_yet_is_followed(tmp_path):
+    (tmp_path / "shop_kit/__init__.py").write_text("from . import unused\n")
+
+    assert "shop_kit.unused" in project_imports(["shop_job"])
+
+
+def test_a_function_without_a_file_has_no_imports():
+    files = ImportedFiles()
+    files.note("length", len)
+
+    assert files.imports_revision("length") == {}
+    assert files.edited(["length"]) == []
+
+
 def test_an_edited_import_is_named_without_the_folders_above_its_package(job, tmp_path):
     running = noted(job)
     assert running.edited(["run"]) == []
