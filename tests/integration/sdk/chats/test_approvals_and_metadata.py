@@ -9,7 +9,7 @@ import pytest
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.shop import say
 from tests.polling import TIMEOUT_S, eventually
-from wsaios import Client, Context, Limit, ModelOutput, Rate, Scheduler, errors
+from wsaios import Client, Context, Limit, ModelOutput, Rate, RetryAfter, Scheduler, errors
 from wsaios.clients import durable, step
 from wsaios.kernel.chats.metadata import MAX_METADATA_BYTES
 
@@ -143,17 +143,29 @@ async def delegate(context: Context, chat: str) -> str:
     return await context.call("helper", "ask_model", {})
 
 
+async def ask_many(context: Context, chat: str) -> str:
+    (answer,) = await context.call_many("answers", "model/paid", [{"prompt": f"Hi from {context.task_id}"}])
+    return answer
+
+
+async def delegate_many(context: Context, chat: str) -> str:
+    (answer,) = await context.call_many("helpers", "ask_model", [{}])
+    return answer
+
+
 @pytest.fixture
 async def paying(tmp_path):
     async with Scheduler(f"sqlite:///{tmp_path}/work.db", grace_s=0) as scheduler:
         scheduler.add_model("paid", Paid, price={"input": 1e6, "output": 0})
         scheduler.add_handler("ask_model", ask_model)
         scheduler.add_handler("delegate", delegate)
+        scheduler.add_handler("ask_many", ask_many)
+        scheduler.add_handler("delegate_many", delegate_many)
         await scheduler.set_quota("ann", cost=1)
         yield scheduler
 
 
-@pytest.mark.parametrize("handler", ["ask_model", "delegate"])
+@pytest.mark.parametrize("handler", ["ask_model", "delegate", "ask_many", "delegate_many"])
 async def test_a_turn_fails_at_once_under_a_spent_quota_while_other_tasks_wait(paying, handler):
     chat = paying.chat(handler, "T-1", tenant="ann")
     await say(chat, "Hi")
@@ -166,6 +178,31 @@ async def test_a_turn_fails_at_once_under_a_spent_quota_while_other_tasks_wait(p
     await paying.set_quota("ann", cost=10)
     assert await other.result(TIMEOUT_S) == "Done"
     assert (await paying.quota("ann")).used.cost == 2
+
+
+async def test_a_turns_retry_fails_although_it_joins_tasks_that_wait_for_the_quota(paying):
+    async def search(context: Context, must_retry: bool = False) -> None:
+        if must_retry:
+            shop.effects.append("begun")
+            await eventually(shop.may_finish.is_set)
+            raise RetryAfter(0.05)
+        context.used(cost=0.5)
+
+    async def reply(context: Context, chat: str) -> None:
+        await context.call("search", "search", {"must_retry": True})
+
+    paying.add_handler("search", search)
+    paying.add_handler("reply", reply)
+    await (await paying.submit("search", {}, tenant="ann")).result(TIMEOUT_S)
+    turn = await paying.chat("reply", "T-1", tenant="ann").send("Hi")
+    await eventually(lambda: shop.effects)
+    await paying.set_quota("ann", cost=0.5)
+    other = await paying.submit("search", {}, tenant="ann")
+    await eventually(other.why, lambda why: "is used up" in why.detail)
+    shop.may_finish.set()
+
+    with pytest.raises(errors.TaskFailed, match="the quota of the tenant 'ann' is used up"):
+        await turn.result(TIMEOUT_S)
 
 
 async def test_an_open_turn_says_what_its_model_call_or_it_itself_waits_for(paying):

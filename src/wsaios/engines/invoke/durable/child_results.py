@@ -88,13 +88,17 @@ class ChildResults:
 
     def _failed(self, step: StepRecord, error: StepError) -> Exception:
         task = encode(step.child if step.kind == "call" and step.child else self._status.task)
-        failed = TaskFailed(task, error.state, error.kind, error.message, error.traceback)
-        if error.kind == QUOTA_USED_UP:
-            # A page tells its user about this failure, so the turn keeps its kind.
-            store_kind_as(failed, QUOTA_USED_UP)
+        failed = _keeping_spent_quota(TaskFailed(task, error.state, error.kind, error.message, error.traceback))
         return self._errors.final(failed, step.name)
 
 
 def _row_error(step: StepRecord, row: RowResult, failure: Failure) -> TaskFailed:
     message = f"{failure.message} (row {row.row} of {encode(step.child, 'batch')})"
-    return TaskFailed(row.id, row.state, failure.kind, message, failure.traceback)
+    return _keeping_spent_quota(TaskFailed(row.id, row.state, failure.kind, message, failure.traceback))
+
+
+def _keeping_spent_quota(failed: TaskFailed) -> TaskFailed:
+    """Let a turn fail with the kind of a spent quota, since a page tells its user about that."""
+    if failed.kind == QUOTA_USED_UP:
+        store_kind_as(failed, QUOTA_USED_UP)
+    return failed

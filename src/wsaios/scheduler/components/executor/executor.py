@@ -276,6 +276,9 @@ class Executor(ReadyIndex):
             self.arbiter.reconsider(window.shard.id)
         if window.parked is Parked.CONCURRENCY_KEY:
             return window.head() is task
+        if window.parked is Parked.QUOTA_USED_UP:
+            # The call of a chat's turn must fail instead of waiting.
+            return task.body.durable is not None and task.body.durable.is_part_of_turn
         return window.parked is Parked.FILLING_MICRO_BATCH
 
     def quarantine_if_suspect(self, task: Task) -> bool:

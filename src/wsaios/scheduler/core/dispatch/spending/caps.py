@@ -167,8 +167,8 @@ class Caps:
             elif account.spent is None or self.meters(shard.handler):
                 budgets.append(self._budget_of(shard.tenant, quota))
                 if account.spent is not None and quota.reached(account.spent):
-                    if self._fail_turns(window):
-                        return 0, None
+                    if (rows := self._fail_turns(window)) is not None:
+                        return rows, None
                     reason = Parked.QUOTA_USED_UP
         if (cap := self._cap_of(shard.batch)) is not None:
             # `uncounted` is set once the cap is known not to work. No row then starts, and `run` stops the batch.
@@ -407,14 +407,23 @@ class Caps:
         self._table.executor.touch(window)
         self._gateway_sizes.forget(window.shard.tenant, task.id)
 
-    def _fail_turns(self, window: ShardWindow) -> bool:
-        """Fail the tasks of a window that a chat waits for, and return whether there were any. Its quota is used up."""
-        tasks = list(filter(is_part_of_turn, window.front(max(1, len(window))))) if not window.shard.batch else []
+    def _fail_turns(self, window: ShardWindow) -> int | None:
+        """Fail the tasks of a window that a chat waits for. Its quota is used up.
+
+        Return the number of rows to allow, or None if the window has no such task and must wait.
+        """
+        if (batch := self._table.batches.get(window.shard.batch)) is not None:
+            if "for_turn" not in batch.meta:
+                return None
+            if window.head() is None:
+                # No row is in memory, so none starts. A parked window would never load the rows that must fail.
+                return 1
+        tasks = [task for task in window.front(max(1, len(window))) if is_part_of_turn(self._table, task)]
         reason = f"the quota of the tenant {window.shard.tenant!r} is used up"
         for task in tasks:
             self._table.close(task, State.FAILED, reason, failure=Failure(QUOTA_USED_UP, reason))
             self._table.executor.touch(window)
-        return bool(tasks)
+        return 0 if tasks else None
 
     def _reserved_by_running(self, owner: Owner) -> Spend:
         """Return what the running calls of a batch or tenant reserve."""
