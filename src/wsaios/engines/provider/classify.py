@@ -68,10 +68,28 @@ _TOO_LONG_FOR_SGLANG: Final = (
 _TOO_LONG: Final = _any_of(
     _TOO_LONG_FOR_SGLANG,
     r"context_length_exceeded|maximum context length|exceeds the (available context size|context window)",
-    r"prompt is too long",  # Anthropic
+    r"prompt is too long|exceed context limit",  # Anthropic
     r"input is too long",  # Bedrock
     r"input token count .{0,40}exceeds the maximum",  # Gemini
     r"range of input length should be",  # Qwen
+    r"exceeded model token limit",  # Kimi
+    r"maximum prompt length is",  # xAI
+    r"reduce the length of the messages",  # Groq
+    r"prompt exceeds max length",  # GLM
+    r"context window exceeds limit",  # MiniMax
+    r"greater than the context length",  # LM Studio
+)
+_TOO_LARGE: Final = _any_of(
+    r"request too large",  # more tokens than OpenAI's limit for a minute, with status 429
+    r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
+)
+_FILTERED: Final = _any_of(
+    r"content_filter|content_policy_violation|invalid_prompt|bio_policy|misalignment_policy_violation",  # OpenAI
+    r"blocked by content filtering policy",  # Anthropic
+    r"Content Exists Risk",  # DeepSeek
+    r"data_inspection_failed",  # Qwen
+    r"""code['"]: ?['"]?1301\b""",  # GLM
+    r"requires moderation",  # OpenRouter
 )
 _UNREADABLE_INPUT: Final = _any_of(r"(image|audio) input is not supported|Failed to parse tool call arguments as JSON")
 """llama.cpp refuses such a request with status 500, before it reaches the model."""
@@ -82,9 +100,9 @@ _FOREIGN_TURN_PARAMS: Final = ("previous_response_id", "response_id")
 """vLLM names the second, with status 404."""
 _BAD_INPUT: Final = _any_of(
     _TOO_LONG_FOR_SGLANG,
-    r"context_length_exceeded|maximum context length|exceeds the available context size|request too large",
-    r"content_filter|content_policy_violation|data_inspection_failed|requires moderation",
-    r"input (\(\d+ tokens\) )?is too large to process",  # llama.cpp, with status 500
+    r"context_length_exceeded|maximum context length|exceeds the available context size",
+    _TOO_LARGE.pattern,
+    _FILTERED.pattern,
 )
 _UNKNOWN_MODEL: Final = _any_of(
     r"model_not_found|invalid model ID",  # OpenAI
@@ -234,6 +252,16 @@ def refuses_input(status: int, text: str) -> bool:
 def exceeds_context(text: str) -> bool:
     """Return whether the text of a provider's error says that the prompt does not fit into the model's context."""
     return _TOO_LONG.search(text) is not None
+
+
+def blames_size(text: str) -> bool:
+    """Return whether the text of a provider's error says that the prompt exceeds the context or another limit."""
+    return exceeds_context(text) or _TOO_LARGE.search(text) is not None
+
+
+def blames_content(text: str) -> bool:
+    """Return whether the text of a provider's error says that its content filter has refused the request."""
+    return _FILTERED.search(text) is not None
 
 
 def blames_model(text: str) -> bool:

@@ -100,7 +100,8 @@ def _from_message(message: _Message) -> Answer:
 
 def _from_output(output: list[Item]) -> Answer:
     calls = [_asked(item.get("call_id"), item) for item in output if item.get("type") == "function_call"]
-    text = "".join(text_of(item.get("content")) for item in output if item.get("type") == "message")
+    messages = [item for item in output if item.get("type") == "message"]
+    text = "".join(text_of(item.get("content")) for item in messages)
     thoughts = [item for item in output if item.get("type") == "reasoning"]
     readable = (text_of(item.get("content") or item.get("summary")) for item in thoughts)
     # An id refers to something that the provider may have deleted by the next turn.
@@ -109,7 +110,11 @@ def _from_output(output: list[Item]) -> Answer:
         for item in thoughts
         if _can_go_back(item)
     ]
-    return Answer(text, "\n\n".join(filter(None, readable)), calls, {"items": items} if items else {})
+    native: Item = {"items": items} if items else {}
+    # Without its phase, OpenAI's models take the text before a call for a final answer.
+    if messages and (phase := messages[-1].get("phase")):
+        native["phase"] = phase
+    return Answer(text, "\n\n".join(filter(None, readable)), calls, native)
 
 
 def _can_go_back(thought: Item) -> bool:

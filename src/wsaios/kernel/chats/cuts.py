@@ -29,11 +29,18 @@ def cuts_of(turns: Sequence[StoredTurn]) -> list[Cut]:
     with_files = set(_turns_with_files(turns))
     cuts = [Cut(has_files=turns[-1].task in with_files)]
     filtered_count = 0
+    next_is_unexplained = False
     for turn in reversed(turns[:-1]):
         has_files = turn.task in with_files
         if (refusal := turn.refusal) is not None:
-            cuts.append(Cut(refusal.keeps_chars, has_files))
-            filtered_count = filtered_count + 1 if refusal.keeps_chars == 0 else 0
+            if refusal.keeps_chars is None and next_is_unexplained:
+                # Leaving out files was no help, so this may be a filter whose words we don't know.
+                cuts.append(Cut(0))
+                filtered_count = 1
+            else:
+                cuts.append(Cut(refusal.keeps_chars, has_files))
+                filtered_count = filtered_count + 1 if refusal.keeps_chars == 0 else 0
+            next_is_unexplained = refusal.keeps_chars is None
             continue
         # A stopped turn shares the fate of the next, which may have been the first to send its texts.
         is_stopped = turn.state == "cancelled"
@@ -41,6 +48,7 @@ def cuts_of(turns: Sequence[StoredTurn]) -> list[Cut]:
         cuts.append(Cut(0, has_answers=False) if is_suspect else Cut(None, has_files))
         if not is_stopped:
             filtered_count = 0
+            next_is_unexplained = False
     return cuts[::-1]
 
 

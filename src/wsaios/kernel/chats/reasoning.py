@@ -30,6 +30,8 @@ def with_reasoning(items: list[Item], reasoning: Mapping[str, Item]) -> list[Ite
         if item.get("type") == "function_call":
             # In Responses, the reasoning is an item of its own, before the answer's text.
             has_text = bool(restored) and restored[-1].get("role") == "assistant"
+            if has_text and "phase" in native:
+                restored[-1] = restored[-1] | {"phase": native["phase"]}
             position = len(restored) - 1 if has_text else len(restored)
             restored[position:position] = native.get("items", ())
         restored.append(item)

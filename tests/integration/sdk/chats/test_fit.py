@@ -2,8 +2,10 @@
 
 import json
 
+import pytest
+
+from tests.acceptance.model_service import Reply, error, events
 from tests.acceptance.model_service import chat as say_text
-from tests.acceptance.model_service import error
 from tests.integration.sdk.agents.helpers import failure_of
 from tests.integration.sdk.chats.agent_loop import answer, chat_with, lines_in
 from tests.integration.sdk.chats.shop import say
@@ -122,3 +124,67 @@ async def test_a_filtered_message_is_left_out_of_later_turns(scheduler, service)
     await say(chat, "b")
 
     assert messages_in(service.requests[-1]) == ["a", "(4 characters are left out.)", "b"]
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        error(400, "Invalid request: Your request exceeded model token limit: 4096 (requested: 5000)"),
+        error(400, "This model's maximum prompt length is 4096 but the request contains 5000 tokens"),
+        error(400, "input length and `max_tokens` exceed context limit: 4000 + 1000 > 4096"),
+        error(400, "Please reduce the length of the messages or completion"),
+        error(429, "Request too large for small on tokens per min (TPM): Limit 30000, Requested 50000"),
+        error(400, "Prompt exceeds max length"),
+        error(400, "invalid params, context window exceeds limit"),
+        error(400, "The number of tokens to keep from the initial prompt is greater than the context length"),
+    ],
+)
+async def test_each_providers_words_for_a_full_context_shorten_the_history(scheduler, service, refusal):
+    service.script = lambda request: refusal if len(messages_in(request)) > 1 else say_text("OK")
+    chat = chat_with(scheduler)
+
+    assert [await say(chat, text) for text in "ab"] == ["OK", "OK"]
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        error(400, "Content Exists Risk"),
+        error(403, "small requires moderation on this provider, and your input was flagged"),
+        error(400, "Output blocked by content filtering policy"),
+        Reply(400, {"error": {"message": "Your prompt was flagged", "code": "invalid_prompt"}}),
+        Reply(400, {"error": {"message": "Unsafe", "code": "1301"}}),
+        events({"error": {"message": "Not allowed", "code": "content_filter"}}),
+        events({"error": {"message": "Not allowed", "code": "bio_policy"}}),
+    ],
+)
+async def test_each_providers_filter_fails_only_one_turn(scheduler, service, refusal):
+    service.script = lambda request: refusal if "rude" in messages_in(request) else say_text("OK")
+    chat = chat_with(scheduler)
+    await failure_of(await chat.send("rude"))
+
+    assert await say(chat, "b") == "OK"
+    assert messages_in(service.requests[-1]) == ["(4 characters are left out.)", "b"]
+
+
+async def test_a_chat_goes_on_after_a_refusal_in_unknown_words(scheduler, service):
+    service.script = lambda request: error(400, "No") if "odd" in messages_in(request) else say_text("OK")
+    chat = chat_with(scheduler)
+    await say(chat, "a")
+    for text in ("odd", "b"):
+        await failure_of(await chat.send(text))
+    await say(chat, "c")
+
+    assert messages_in(service.requests[-1]) == ["a", "(3 characters are left out.)", "b", "c"]
+
+
+async def test_a_request_goes_again_without_the_earlier_reasoning_that_its_model_refuses(scheduler, service):
+    calls = iter([answer(None, ("look_up", {"order": "A1"}), reasoning_details=[{"data": "of the old key"}])])
+    service.script = lambda _: next(calls, say_text("OK"))
+    chat = chat_with(scheduler)
+    await say(chat, "a")
+    refusal = error(400, "The encrypted content could not be verified.")
+    service.script = lambda request: refusal if "of the old key" in json.dumps(request.body) else say_text("OK")
+
+    assert await say(chat, "b") == "OK"
+    assert messages_in(service.requests[-1]) == ["a", "b"]

@@ -139,6 +139,17 @@ def test_reasoning_items_go_back_before_their_text_and_without_their_ids():
     assert with_reasoning([text, call], {"1": {"fields": {"reasoning": "Hm"}}}) == [text, call]
 
 
+@pytest.mark.parametrize("fields", [{}, {"phase": "commentary"}])
+def test_the_text_before_a_call_goes_back_with_its_phase(fields):
+    text = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "Wait"}]}
+    call = {"type": "function_call", "call_id": "1", "name": "pay", "arguments": "{}"}
+    question = {"role": "user", "content": "Pay"}
+    answer = read_answer(json.dumps({"object": "response", "output": [text | fields, call]}).encode())
+
+    assert with_reasoning([question, text, call], {"1": answer.native}) == [question, text | fields, call]
+    assert with_reasoning([question, call], {"1": answer.native}) == [question, call]
+
+
 def test_claudes_thinking_is_readable_but_never_goes_back():
     message = {"role": "assistant", "reasoning_content": "Hm", "thinking_blocks": [{"signature": "x"}]}
     answer = read_answer(json.dumps({"choices": [{"message": message}]}).encode())

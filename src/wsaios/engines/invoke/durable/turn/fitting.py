@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from wsaios.engines.provider.classify import blames_input, exceeds_context
+from wsaios.engines.provider.classify import blames_content, blames_size
 from wsaios.kernel.chats.history import exchanges_of
 from wsaios.kernel.chats.messages import Item, text_of, user_texts
 from wsaios.kernel.chats.stored import RefusalNote, StoredTurn
@@ -29,14 +29,23 @@ class _Place(NamedTuple):
 def is_refusal(error: TaskFailed) -> bool:
     """Return whether a model has refused the content of a request."""
     if (response := stored_response(error.traceback)) is not None:
-        return response.status in _REFUSED or _is_too_long(error)
+        return response.status in _REFUSED or has_known_reason(error)
     return error.kind in {"InvalidInput", "InvalidRequest"}
+
+
+def has_known_reason(error: TaskFailed) -> bool:
+    """Return whether a request was too long, or filtered. Providers report both with all kinds of status."""
+    return _is_too_long(error) or _is_filtered(error)
+
+
+def _is_filtered(error: TaskFailed) -> bool:
+    return blames_content(f"{error.message} {error.traceback}")
 
 
 def _is_too_long(error: TaskFailed) -> bool:
     response = stored_response(error.traceback)
     is_too_large = response is not None and response.status == HTTPStatus.CONTENT_TOO_LARGE
-    return is_too_large or exceeds_context(f"{error.message} {error.traceback}")
+    return is_too_large or blames_size(f"{error.message} {error.traceback}")
 
 
 class Fitting:
@@ -69,7 +78,7 @@ class Fitting:
         if not (self._places or any(self._turns[-1].text in text for text in texts)):
             return None
         if not _is_too_long(error):
-            return RefusalNote(keeps_chars=0 if blames_input(error) else None)
+            return RefusalNote(keeps_chars=0 if _is_filtered(error) else None)
         # If the handler has reworded the earlier turns, only the next history can leave some of them out.
         is_reworded = not self._places and any(self._turns[0].text in text for text in texts)
         start = self._turns[len(self._turns) // 2].task if is_reworded else ""

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from wsaios.engines.invoke.durable.call_status import CallStatus
 from wsaios.engines.invoke.durable.turn.asked_calls import AskedCalls
-from wsaios.engines.invoke.durable.turn.fitting import Fitting, is_refusal
+from wsaios.engines.invoke.durable.turn.fitting import Fitting, has_known_reason, is_refusal
 from wsaios.engines.invoke.durable.turn.replaced_calls import ReplacedCalls
 from wsaios.engines.invoke.durable.turn.results import note_of_results
 from wsaios.engines.invoke.durable.turn.window import Window
@@ -23,7 +23,7 @@ MakeNote = Callable[[], Awaitable[ReadNote]]
 
 
 class Sending(NamedTuple):
-    """One try of a request. A shortened request is a step of its own, whose name ends with `suffix`."""
+    """One try of a request. Each further try is a step of its own, whose name ends with `suffix`."""
 
     arguments: Item
     suffix: str = ""
@@ -57,22 +57,28 @@ class RunningTurn:
         is_inside_call = self.asked_calls.is_inside_call(items)
         results = self.asked_calls.take_results(items)
         make_note = None if results is None else partial(note_of_results, results, self._ask, self._tenant)
-        fitting = Fitting(items, self._turns, self._start_for(model))
-        for cuts in count():
-            sent = self._with_reasoning(model, fitting.items())
+        start = self._start_for(model)
+        fitting = Fitting(items, self._turns, start)
+        adds_reasoning = True
+        for refusals in count():
+            kept = fitting.items()
+            sent = self._with_reasoning(model, kept) if adds_reasoning else kept
             sending = arguments if sent is items else with_items(arguments, sent)
             try:
-                step = await send(Sending(sending, f"~{cuts}" if cuts else "", make_note))
+                step = await send(Sending(sending, f"~{refusals}" if refusals else "", make_note))
                 break
             except TaskFailed as error:
                 if not is_refusal(error):
                     raise
-                if not fitting.shorten(error):
+                if sent != kept and not has_known_reason(error):
+                    # Encrypted reasoning is only valid for the account that has written it, and keys change.
+                    adds_reasoning = False
+                elif not fitting.shorten(error):
                     if (note := fitting.note_of(error)) is not None:
                         await self._write(note)
                     raise
         # Only now is it known that the earlier turns were in the way, and not one long message.
-        if cuts:
+        if fitting.start != start:
             self._starts[model] = fitting.start
             await self._write(StartNote(model, fitting.start))
         self.asked_calls.add_answer(step, is_inside_call=is_inside_call)
