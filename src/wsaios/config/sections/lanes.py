@@ -45,8 +45,8 @@ class RemoteLane(msgspec.Struct, frozen=True):
         broker: The address of the broker: Redis, its Sentinels, or RabbitMQ. It takes options such as ``ssl_ca_certs``,
             as in Celery or redis-py. For RabbitMQ, set ``SSL_CERT_FILE`` to trust a private certificate authority.
         balance: How a worker is chosen for each call. ``least_connections`` takes the one with the fewest running calls
-            for its slots and ``--weight``, and ``load`` the one with the lowest use of CPU, memory, GPUs and slots for
-            its weight. ``round_robin`` takes each in turn, and ``weighted`` does so in proportion to ``--weight``. With
+            for its slots and its weight, and ``load`` the one with the lowest use of CPU, memory, GPUs and slots for
+            its weight. ``round_robin`` takes each in turn, and ``weighted`` does so in proportion to the weight. With
             ``consistent_hash``, a call waits for the one worker that its ``concurrency_key`` maps to, and calls without
             a key use ``least_connections``.
         handlers: The handlers that run in this lane by default. Workers load them unless they are given others.
