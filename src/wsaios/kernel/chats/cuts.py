@@ -17,11 +17,13 @@ class Cut(NamedTuple):
         chars: The length to which its message and its results are cut, if they are.
         has_files: Its files are sent, and not only named.
         has_answers: The assistant's texts are kept.
+        has_arguments: The arguments of its calls are kept.
     """
 
     chars: int | None = None
     has_files: bool = False
     has_answers: bool = True
+    has_arguments: bool = True
 
 
 def cuts_of(turns: Sequence[StoredTurn]) -> list[Cut]:
@@ -32,24 +34,32 @@ def cuts_of(turns: Sequence[StoredTurn]) -> list[Cut]:
     next_is_unexplained = False
     for turn in reversed(turns[:-1]):
         has_files = turn.task in with_files
-        if (refusal := turn.refusal) is not None:
-            if refusal.keeps_chars is None and next_is_unexplained:
-                # Leaving out files was no help, so this may be a filter whose words we don't know.
-                cuts.append(Cut(0))
-                filtered_count = 1
-            else:
-                cuts.append(Cut(refusal.keeps_chars, has_files))
-                filtered_count = filtered_count + 1 if refusal.keeps_chars == 0 else 0
-            next_is_unexplained = refusal.keeps_chars is None
-            continue
-        # A stopped turn shares the fate of the next, which may have been the first to send its texts.
+        refusal = turn.refusal
         is_stopped = turn.state == "cancelled"
-        is_suspect = filtered_count >= (1 if is_stopped else _FILTERED_IN_A_ROW)
-        cuts.append(Cut(0, has_answers=False) if is_suspect else Cut(None, has_files))
-        if not is_stopped:
-            filtered_count = 0
-            next_is_unexplained = False
+        if filtered_count >= _FILTERED_IN_A_ROW:
+            cuts.append(Cut(0, has_answers=False, has_arguments=False))
+        elif refusal is None:
+            # A stopped turn shares the fate of the next, which may have been the first to send its texts.
+            cuts.append(Cut(0, has_answers=False) if is_stopped and filtered_count else Cut(None, has_files))
+        elif refusal.keeps_chars is None and next_is_unexplained:
+            # Leaving out files was no help, so this may be a filter whose words we don't know.
+            cuts.append(Cut(0))
+            filtered_count = 1
+            continue
+        else:
+            cuts.append(Cut(refusal.keeps_chars, has_files))
+        if refusal is not None or not is_stopped:
+            filtered_count = filtered_count + 1 if refusal is not None and refusal.keeps_chars == 0 else 0
+            next_is_unexplained = refusal is not None and refusal.keeps_chars is None
     return cuts[::-1]
+
+
+def cut_of_replaced(turn: StoredTurn, cut: Cut) -> Cut:
+    """Return what a history has of the calls that a turn with this cut has replaced. Their refusals still count."""
+    refusals = [earlier.refusal.keeps_chars for earlier in turn.replaced if earlier.refusal is not None]
+    chars = min((chars for chars in (cut.chars, *refusals) if chars is not None), default=None)
+    has_arguments = cut.has_arguments and refusals.count(0) < _FILTERED_IN_A_ROW
+    return Cut(chars, has_arguments=has_arguments)
 
 
 def cut_text(text: str, chars: int | None) -> str:

@@ -192,3 +192,18 @@ async def test_a_message_that_looks_like_a_reference_to_a_file_stays_text(chat, 
     assert await say(chat, text) == "OK"
     assert file.sha256 in service.requests[-1].body["messages"][-1]["content"]
     assert (await chat.turns())[-1].text == text
+
+
+async def test_replacing_more_than_a_history_can_have_repeats_no_effect_and_restores_no_turn(scheduler, monkeypatch):
+    monkeypatch.setattr("wsaios.scheduler.service.chats.reading.MAX_HISTORY_BYTES", 2000)
+    chat = scheduler.chat("obey", "T-1")
+    texts = ["a" * 2000, "first", "look_up A1", "dropped", "b" * 2000]
+    for text in texts:
+        await say(chat, text)
+    await say(chat, "look_up A1", replace=(await chat.turns())[1])
+
+    assert shop.effects == ["A1"]
+    assert [[turn.text for turn in (*latest.replaced, latest)] for latest in await chat.turns()] == [
+        texts[:1],
+        ["first", "look_up A1", "b" * 2000, "look_up A1"],
+    ]

@@ -1,10 +1,11 @@
 """What readers and later turns get of a stored turn."""
 
 import json
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 import pytest
 
+from tests.unit.kernel.chats.turns import FILTERED, PHOTO, START, TOO_LONG, turn
 from wsaios.engines.invoke.durable.turn.replaced_calls import ReplacedCalls
 from wsaios.kernel.chats.answers import read_answer
 from wsaios.kernel.chats.cuts import cuts_of
@@ -18,19 +19,9 @@ from wsaios.kernel.chats.stored import (
     StartNote,
     StoppedText,
     StoredCall,
-    StoredTurn,
     short_digest,
 )
-from wsaios.kernel.chats.turns import ChatFile, Reasoning, Text
-
-START = datetime(2027, 1, 1, tzinfo=UTC)
-PHOTO = ChatFile("a.png", "image/png", 10, "0" * 64)
-TOO_LONG = RefusalNote(keeps_chars=1000)
-FILTERED = RefusalNote(keeps_chars=0)
-
-
-def turn(task="a", state="succeeded", files=(), **fields):
-    return StoredTurn(task, "Hi", list(files), START, state=state, **fields)
+from wsaios.kernel.chats.turns import Reasoning, Text
 
 
 def answers(*texts):
