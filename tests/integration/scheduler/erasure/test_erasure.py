@@ -353,3 +353,24 @@ async def test_an_erasure_waits_for_a_server_that_is_writing_the_tenants_batch(m
         async with scheduler.lock("batch_1", tenant=SERVER_TENANT):
             await eventually(lambda: scheduler.erase(tenant="ann"), lambda report: "batch_1" in str(report.not_erased))
         await eventually(lambda: contents.places_with(SQLITE, "annsword"), lambda places: not places)
+
+
+async def test_a_trigger_that_names_no_tenant_goes_with_its_owner():
+    async with started(SQLITE) as served:
+        for user, name in ((served.a, "anns"), (served.b, "bobs")):
+            await user.triggers.on_event("paid", "echo", name=name)
+        await served.scheduler.triggers.on_event("paid", "echo", name="ours")
+
+        assert await served.root.erase(tenant="a") == Erased(triggers=1)
+        assert await served.root.erase(tenant="default") == Erased(triggers=1)
+        assert len(await served.b.triggers.list()) == 1
+
+
+async def test_a_deleted_chat_warns_of_what_it_leaves_behind(monkeypatch, capsys):
+    async with shop.build(SQLITE) as scheduler:
+        chat = scheduler.chat("support", "ticket")
+        await (await chat.send("Hello")).result()
+        monkeypatch.setattr(service.Pruning, "clean_files", AsyncMock(return_value="a reader is in the way"))
+
+        assert await chat.delete() == 1
+        assert "a deleted chat has left something behind" in capsys.readouterr().err

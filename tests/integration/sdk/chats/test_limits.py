@@ -207,3 +207,19 @@ async def test_replacing_more_than_a_history_can_have_repeats_no_effect_and_rest
         texts[:1],
         ["first", "look_up A1", "b" * 2000, "look_up A1"],
     ]
+
+
+async def test_a_replacement_keeps_the_old_message_only_if_it_has_none(scheduler):
+    chat = scheduler.chat("obey", "T-1")
+    await say(chat, "Look", files=[("first.pdf", PDF)])
+    await say(chat, "", replace=(await chat.turns())[0])
+    await say(chat, "", files=[("second.pdf", PDF)], replace=(await chat.turns())[0])
+    (latest,) = await chat.turns()
+
+    assert [(turn.text, [file.name for file in turn.files]) for turn in (*latest.replaced, latest)] == [
+        ("Look", ["first.pdf"]),
+        ("Look", ["first.pdf"]),
+        ("", ["second.pdf"]),
+    ]
+    with pytest.raises(InvalidInput, match="one of the turn's files"):
+        await chat.read_file(latest, latest.replaced[0].files[0])
