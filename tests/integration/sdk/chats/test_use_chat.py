@@ -8,6 +8,7 @@ from base64 import b64encode
 import pytest
 from openai import AsyncOpenAI
 
+from tests.integration.scheduler.erasure.memory import holders_of
 from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.browser import PATH, Browser, summary
 from tests.polling import eventually
@@ -384,3 +385,19 @@ async def test_a_blocking_client_serves_a_browser_without_blocking_the_loop(sche
         assert len(await browser.load()) == 2
     finally:
         await asyncio.to_thread(client.close)
+
+
+async def test_a_deleted_chat_that_a_browser_has_followed_leaves_no_live_text_in_memory(scheduler):
+    async def write(context: Context, chat: str) -> str:
+        context.write("annsword")
+        return await context.wait_for("never")
+
+    scheduler.add_handler("write", write)
+    browser = Browser(scheduler.chat("write", "T-1"))
+    await browser.send("Hi")
+    await browser.read(until=["annsword"])
+    assert holders_of(scheduler, "annsword")
+    await browser.chat.delete()
+    await browser.read()
+
+    assert holders_of(scheduler, "annsword") == []

@@ -223,3 +223,20 @@ def test_a_message_of_only_a_file_has_no_empty_text():
     (message,) = history_of([StoredTurn("a", " ", [PHOTO], START)], "messages")
 
     assert [part["type"] for part in message["content"]] == ["image"]
+
+
+@pytest.mark.parametrize(
+    "states, chars",
+    [
+        ("succeeded refused", [None, None]),
+        ("succeeded cancelled refused cancelled refused", [None, 0, 0, None, None]),
+        ("refused succeeded refused", [None, None, None]),
+        ("refused long refused", [None, 1000, None]),
+        ("succeeded refused refused refused refused", [None, 0, 0, 0, None]),
+    ],
+)
+def test_a_refusal_for_an_unknown_reason_counts_as_a_filter_if_the_next_turn_has_one_too(states, chars):
+    notes = {"refused": [RefusalNote()], "long": [TOO_LONG]}
+    turns = [turn(state="failed" if name in notes else name, notes=notes.get(name, [])) for name in states.split()]
+
+    assert [cut.chars for cut in cuts_of([*turns, turn()])[:-1]] == chars
