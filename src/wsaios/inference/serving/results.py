@@ -15,7 +15,14 @@ from wsaios.kernel.batches.answer_index import Origin
 from wsaios.kernel.codec.vectors import from_array, from_list
 from wsaios.kernel.cut_off import quoted_answer
 from wsaios.kernel.models.thinking import split_thinking
-from wsaios.kernel.ports.model import BrokenOffAnswer, ModelInput, ModelOutput, UnusableAnswer
+from wsaios.kernel.ports.model import (
+    FILTER_STOPPED,
+    MODEL_REFUSED,
+    BrokenOffAnswer,
+    ModelInput,
+    ModelOutput,
+    UnusableAnswer,
+)
 
 _THINKING_CHARS: Final = 1 << 20
 _MAX_WARNINGS: Final = 10
@@ -65,9 +72,9 @@ def checked_answer(given: ModelInput, answer: Answer, *, from_provider: bool, on
 
 def _problem(answer: ModelOutput, ending: Ending, *, needs_text: bool) -> str | None:
     if answer.refusal:
-        return f"the model refused to answer: {answer.refusal}"
+        return f"{MODEL_REFUSED}: {answer.refusal}"
     if ending == Ending.REFUSED:
-        return f"the provider's content filter stopped the answer ({_reason(answer)}){quoted_answer(answer.value)}"
+        return f"{FILTER_STOPPED} ({_reason(answer)}){quoted_answer(answer.value)}"
     if needs_text and _is_blank(answer.value) and not (answer.tool_calls or answer.logprobs):
         hint = f"; raise the token limit{reasoning_hint(answer)}" if ending == Ending.CUT_OFF else ""
         return f"the answer contains no text ({_reason(answer)}){hint}"

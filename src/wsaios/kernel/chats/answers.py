@@ -11,6 +11,7 @@ from wsaios.kernel.chats.stored import AnswerNote, AskedCall, short_digest
 from wsaios.kernel.functions.durable import StepRecord
 
 _REASONING_FIELDS: Final = ("reasoning_content", "reasoning", "reasoning_details")
+_FILTERED: Final = "content_filter"
 _CLAUDES_THINKING: Final = "thinking_blocks:"
 """Begins the encrypted content of a reasoning item that was translated from Anthropic's API."""
 
@@ -42,6 +43,7 @@ class _Message(msgspec.Struct):
 
 class _Choice(msgspec.Struct):
     message: _Message | None = None
+    finish_reason: Any = None
 
 
 class _Result(_Message):
@@ -50,6 +52,7 @@ class _Result(_Message):
     object: Any = None
     choices: list[_Choice] | None = None
     output: list[Item] | None = None
+    incomplete_details: Item | None = None
 
 
 _decode: Final = msgspec.json.Decoder(_Result).decode
@@ -74,6 +77,18 @@ def read_answer(result: bytes) -> Answer:
     if decoded.choices:
         return _from_message(decoded.choices[0].message or _Message())
     return _from_message(decoded) if decoded.role == "assistant" else empty
+
+
+def was_filtered(result: bytes) -> bool:
+    """Return whether a response says that a content filter has stopped it, as does Claude's ``refusal``."""
+    if _FILTERED.encode() not in result:
+        return False
+    try:
+        decoded = _decode(result)
+    except msgspec.MsgspecError, ValueError, RecursionError:
+        return False
+    reason = decoded.choices[0].finish_reason if decoded.choices else (decoded.incomplete_details or {}).get("reason")
+    return str(reason).startswith(_FILTERED)
 
 
 def note_of_answer(step: StepRecord, model: str, at: datetime) -> AnswerNote | None:

@@ -107,6 +107,11 @@ class ModelOutput(msgspec.Struct, frozen=True):
     by_model: tuple[tuple[str, ModelOutput], ...] = ()
 
 
+MODEL_REFUSED: Final = "the model refused to answer"
+FILTER_STOPPED: Final = "the provider's content filter stopped the answer"
+"""A chat recognizes an `UnusableAnswer` that begins with either text, and leaves its message out of later turns."""
+
+
 class UnusableAnswer(Exception):
     """The model answered, but not with a text or a vector. Asking again would only repeat the cost.
 

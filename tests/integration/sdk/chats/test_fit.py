@@ -1,15 +1,18 @@
 """No message, result or refusal fails the later turns, and the start of a history moves rarely."""
 
 import json
+from contextlib import suppress
 
 import pytest
+from anthropic import AsyncAnthropic
 
-from tests.acceptance.model_service import Reply, error, events
+from tests.acceptance.model_service import KEY, Reply, error, events
 from tests.acceptance.model_service import chat as say_text
-from tests.integration.sdk.agents.helpers import failure_of
+from tests.integration.sdk.agents.helpers import async_client, failure_of
 from tests.integration.sdk.chats.agent_loop import answer, chat_with, lines_in
 from tests.integration.sdk.chats.shop import say
-from wsaios import Context, RetryAfter
+from wsaios import Context, RetryAfter, errors
+from wsaios.clients import async_http_client, durable
 
 TOO_LONG = error(400, "This model's maximum context length is 4096 tokens")
 FILTERED = error(400, "content_filter")
@@ -188,3 +191,42 @@ async def test_a_request_goes_again_without_the_earlier_reasoning_that_its_model
 
     assert await say(chat, "b") == "OK"
     assert messages_in(service.requests[-1]) == ["a", "b"]
+
+
+async def ask_with_call(context):
+    return await context.call("answer", "model/claude", {"messages": await context.history("chat_completions")})
+
+
+async def ask_with_anthropic(context):
+    create = AsyncAnthropic(http_client=async_http_client()).messages.create
+    return (await create(model="claude", max_tokens=9, messages=await context.history("messages"))).stop_reason
+
+
+async def ask_with_responses(context):
+    return (await async_client().responses.create(model="claude", input=await context.history("responses"))).status
+
+
+@pytest.mark.parametrize("ask", [ask_with_call, ask_with_anthropic, ask_with_responses])
+async def test_a_message_whose_answer_a_filter_has_stopped_is_left_out(scheduler, service, monkeypatch, ask):
+    def claude(request):
+        reason = "refusal" if "rude" in json.dumps(request.body) else "end_turn"
+        message = {"id": "1", "type": "message", "role": "assistant", "model": "claude", "stop_reason": reason}
+        usage = {"input_tokens": 1, "output_tokens": 1}
+        return Reply(200, message | {"content": [{"type": "text", "text": "Well"}], "usage": usage})
+
+    async def reply(context: Context, chat: str):
+        with durable(context, conversation=chat):
+            return await ask(context)
+
+    monkeypatch.setenv("ANTHROPIC_BASE_URL", service.url.removesuffix("/v1"))
+    monkeypatch.setenv("ANTHROPIC_API_KEY", KEY)
+    service.script = claude
+    scheduler.add_model("claude", backend="anthropic")
+    scheduler.add_handler("reply", reply)
+    chat = scheduler.chat("reply", "T-1")
+    for text in ("polite", "rude", "sorry"):
+        with suppress(errors.TaskFailed):
+            await say(chat, text)
+
+    sent = json.dumps(service.requests[-1].body)
+    assert [text for text in ("polite", "rude", "sorry") if text in sent] == ["polite", "sorry"]

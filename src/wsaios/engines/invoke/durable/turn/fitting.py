@@ -13,6 +13,7 @@ from wsaios.kernel.chats.history import exchanges_of
 from wsaios.kernel.chats.messages import Item, text_of, user_texts
 from wsaios.kernel.chats.stored import RefusalNote, StoredTurn
 from wsaios.kernel.errors import TaskFailed
+from wsaios.kernel.ports.model import FILTER_STOPPED, MODEL_REFUSED, UnusableAnswer
 from wsaios.kernel.providers.stored_response import stored_response
 
 _REFUSED: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.CONTENT_TOO_LARGE, HTTPStatus.UNPROCESSABLE_CONTENT)
@@ -30,7 +31,7 @@ def is_refusal(error: TaskFailed) -> bool:
     """Return whether a model has refused the content of a request."""
     if (response := stored_response(error.traceback)) is not None:
         return response.status in _REFUSED or has_known_reason(error)
-    return error.kind in {"InvalidInput", "InvalidRequest"}
+    return error.kind in {"InvalidInput", "InvalidRequest"} or _is_refused_answer(error)
 
 
 def has_known_reason(error: TaskFailed) -> bool:
@@ -39,7 +40,11 @@ def has_known_reason(error: TaskFailed) -> bool:
 
 
 def _is_filtered(error: TaskFailed) -> bool:
-    return blames_content(f"{error.message} {error.traceback}")
+    return _is_refused_answer(error) or blames_content(f"{error.message} {error.traceback}")
+
+
+def _is_refused_answer(error: TaskFailed) -> bool:
+    return error.kind == UnusableAnswer.__name__ and error.message.startswith((MODEL_REFUSED, FILTER_STOPPED))
 
 
 def _is_too_long(error: TaskFailed) -> bool:
@@ -74,15 +79,21 @@ class Fitting:
 
     def note_of(self, error: TaskFailed) -> RefusalNote | None:
         """Return what later histories must do about a final refusal; None if the request has nothing of the chat."""
-        texts = [text_of(item.get("content")) for item in self._items]
-        if not (self._places or any(self._turns[-1].text in text for text in texts)):
+        if not self.has_chat():
             return None
         if not _is_too_long(error):
             return RefusalNote(keeps_chars=0 if _is_filtered(error) else None)
         # If the handler has reworded the earlier turns, only the next history can leave some of them out.
-        is_reworded = not self._places and any(self._turns[0].text in text for text in texts)
+        is_reworded = not self._places and self._quotes(self._turns[0])
         start = self._turns[len(self._turns) // 2].task if is_reworded else ""
         return RefusalNote(keeps_chars=_KEPT_OF_TOO_LONG_CHARS, start=start)
+
+    def has_chat(self) -> bool:
+        """Return whether the request has earlier turns, or this turn's message."""
+        return bool(self._places) or self._quotes(self._turns[-1])
+
+    def _quotes(self, turn: StoredTurn) -> bool:
+        return any(turn.text in text_of(item.get("content")) for item in self._items)
 
     def _kept(self) -> list[_Place]:
         return [place for place in self._places if place.task >= self.start]

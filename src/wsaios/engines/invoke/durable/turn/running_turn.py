@@ -11,6 +11,7 @@ from wsaios.engines.invoke.durable.turn.fitting import Fitting, has_known_reason
 from wsaios.engines.invoke.durable.turn.replaced_calls import ReplacedCalls
 from wsaios.engines.invoke.durable.turn.results import note_of_results
 from wsaios.engines.invoke.durable.turn.window import Window
+from wsaios.kernel.chats.answers import was_filtered
 from wsaios.kernel.chats.messages import Item, items_of, with_items
 from wsaios.kernel.chats.reasoning import reasoning_by_call, with_reasoning
 from wsaios.kernel.chats.stored import ReadNote, RefusalNote, StartNote, StoredTurn
@@ -81,6 +82,9 @@ class RunningTurn:
         if fitting.start != start:
             self._starts[model] = fitting.start
             await self._write(StartNote(model, fitting.start))
+        # Claude goes on refusing for as long as the history has the message that it has refused.
+        if was_filtered(step.result) and fitting.has_chat():
+            await self._write(RefusalNote(keeps_chars=0))
         self.asked_calls.add_answer(step, is_inside_call=is_inside_call)
         return step
 
