@@ -18,8 +18,7 @@ _TOP_PAGES = ("README.md", "README.zh-CN.md", "CHANGELOG.md", "CONTRIBUTING.md",
 _ASSETS = ("copy_commands.js", "search_options.js", "site.css")
 _KEYWORDS = {
     "docs/how-to/set-a-budget.md": ["budget"],
-    "docs/how-to/retry-tasks.md": ["retry"],
-    "docs/how-to/follow-and-cancel.md": ["cancel", "progress"],
+    "docs/how-to/retry-tasks.md": ["retry", "cancel", "progress"],
     "docs/how-to/label-rows.md": ["labels"],
     "docs/tutorials/label-a-spreadsheet.md": ["classify", "classification"],
     "docs/how-to/measure-accuracy.md": ["accuracy"],

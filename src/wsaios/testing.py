@@ -38,6 +38,8 @@ class FakeModel(WordByWord):
 
     In a call with ``stream=True``, it writes its answer word by word, and pauses for `word_delay_s` after each.
 
+    To keep the order predictable, it answers one call at a time, whatever the model's `running` says.
+
     Attributes:
         prompts: The text of each request so far, which begins with the system text if there is one.
     """

@@ -21,6 +21,22 @@ def create_scheduler(alias: str = "default", **options: Any) -> "Scheduler":  # 
         alias: the backend's key in the setting ``TASKS``.
         **options: those of `Scheduler`, such as `lanes`. The ledger is the backend's.
 
+    Tasks work as Django describes, with these limits:
+
+    - `queue_name` is checked and stored, but all queues share the same workers.
+    - `errors` has only the last attempt's error, and `worker_ids` has ``"wsaios"`` for each attempt.
+    - `task_finished` isn't sent when a task times out, is cancelled or loses its worker. The status is then ``FAILED``.
+    - Results are available until the task is pruned. Inside an async task, use `aenqueue` and `aget_result`.
+    - Limits and metrics know all tasks as the handlers ``django.task`` and ``django.async_task``.
+
+    A worker also puts a task back, for up to 15 minutes, if its arguments only fit the view's version of the function.
+    Broken and expired connections are closed around each sync function, as for a request.
+
+    To reuse database connections, set ``CONN_MAX_AGE`` and ``CONN_HEALTH_CHECKS``; without the checks, a dropped
+    connection fails one attempt. All async functions share one connection. If the server or Django's pool is full, a
+    worker's queries wait up to two minutes for a connection. For that, the worker subclasses your engine's
+    ``DatabaseWrapper``, which recognizes a full server only if the error is in English.
+
     Raises:
         ImproperlyConfigured: the backend is not `Backend`, or has invalid options.
     """

@@ -64,6 +64,26 @@ class FunctionCalls[R]:
 
         A field that would not arrive as it was sent, such as a secret, is logged once.
 
+        Arguments are stored as JSON, and converted back by the function's annotations. These types work on their own or
+        inside lists, dicts and unions:
+
+        - `datetime`, `date`, `time`, `timedelta` and pandas' `Timestamp` are ISO 8601 text. A named zone becomes its
+          offset.
+        - `Decimal`, `UUID` and `Path` are text, `bytes` are base64 text, and an `Enum` is its value.
+        - Dataclasses, msgspec structs and pydantic models are objects. Pydantic writes aliases, and masks a
+          `SecretStr`, whose ``get_secret_value()`` then fails the task without a retry.
+        - Tuples, sets and NumPy arrays are lists, and a NumPy scalar is a number or a boolean.
+        - A `DataFrame` is a list of rows. A `Series` is a list, or an object if its labels are text. Missing values are
+          null.
+
+        The handler gets the raw JSON value if it doesn't match the annotation, or if the class isn't imported at run
+        time. A pydantic object keeps its class and remembers which fields were set. One that is built from a dict, a
+        row or a result gets the first class of a union that fits, with every field set. The check for changed fields
+        runs your validators.
+
+        A task fails without a retry if its result contains NaN, infinity, a key that isn't a string, or an unsupported
+        type.
+
         Raises:
             InvalidInput: the function is not a handler, has several names or is batched, or the arguments do not fit
                 it. The errors of `submit` apply too.

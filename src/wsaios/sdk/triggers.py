@@ -186,6 +186,12 @@ class Triggers:
             dry_run: Only return the times.
             skip_succeeded: Leave out the times whose work has succeeded.
 
+        Each time uses the trigger's input, cap, callback and quotas, and a spent quota refuses the backfill. Pausing
+        the trigger pauses the backfill. With ``overlap="allow"``, regular firings get a turn whenever 100 are waiting.
+        `skip_succeeded` knows the last 100 unbroken periods of successes.
+
+        To forget the missed times that ``wsaios doctor`` lists instead, remove the trigger and declare it again.
+
         Raises:
             InvalidInput: the period is reversed or in the future, or has no times or more than 1,000.
             NotPossible: the trigger is paused or broken, or no scheduler is running.

@@ -12,7 +12,7 @@ from wsaios.testing import run_app
 
 
 def load_recipe(function, **names):
-    guide = blocks(DOCS / "how-to" / "follow-and-cancel.md")
+    guide = blocks(DOCS / "how-to" / "retry-tasks.md")
     (code,) = (block.text for block in guide if f"def {function}(" in block.text)
     exec(code, names)  # noqa: S102
     return names[function]

@@ -47,7 +47,7 @@ def run_python(folder, *arguments, **variables):
 
 
 def test_the_guides_order_is_stored_and_a_worker_sends_its_invoice(tmp_path, database):
-    write_files("how-to/use-transactions.md", tmp_path)
+    write_files("how-to/use-a-client.md", tmp_path)
     with CopyProcess(tmp_path, database, "work", "--app", "tasks:scheduler") as worker:
         worker.wait_for("working on")
         task_id = run_python(tmp_path, "order.py", WSAIOS_LEDGER=database).strip()

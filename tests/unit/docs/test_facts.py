@@ -4,8 +4,6 @@ import re
 from importlib.resources import files
 from pathlib import Path
 
-import pytest
-
 import wsaios
 from wsaios.bootstrap.lanes import LANES
 from wsaios.bootstrap.settings import GRACE_S
@@ -17,11 +15,8 @@ from wsaios.kernel.tasks.task import (
     HISTORY_KEPT,
     IDEMPOTENCY_WINDOW_S,
     MAX_PAYLOAD_BYTES,
-    PRIORITY_MAX,
-    PRIORITY_MIN,
     effective,
 )
-from wsaios.scheduler.components.executor.ready_index import ROOM, ROWS_IN_MEMORY
 from wsaios.scheduler.runtime.prune import RETENTION_S
 from wsaios.transport.retry import RETRY_S
 
@@ -48,11 +43,6 @@ def names(cell: str) -> list[str]:
     return re.findall(r"`(\w+)", cell)
 
 
-@pytest.fixture
-def handler() -> str:
-    return text("reference/handlers.md")
-
-
 def test_retry_options_are_documented_with_their_defaults() -> None:
     page = text("how-to/retry-tasks.md")
     table = {names(row[0])[0]: row[1].strip('`"').replace("none", "None") for row in rows(page, "option")}
@@ -64,30 +54,18 @@ def test_retry_options_are_documented_with_their_defaults() -> None:
     assert table == {name: "None" if value is None else f"{value:g}" for name, value in values.items()}
 
 
-def test_options_of_a_submission_are_all_there(handler: str) -> None:
-    table = rows(handler, "option")
-    assert {name for row in table for name in names(row[0])} == set(CALL_OPTIONS)
-
-
-def test_the_members_of_a_context_are_all_there(handler: str) -> None:
-    public = {name for name in vars(wsaios.Context) if not name.startswith("_")} - {"unsent"}
-    assert {name for row in rows(handler, "`context.`") for name in names(row[0])} == public
+def test_options_of_a_submission_are_all_there() -> None:
+    assert set(CALL_OPTIONS) <= set(names(wsaios.Scheduler.submit.__doc__ or ""))
 
 
 def test_the_bound_on_waiting_is_the_one_of_the_policy() -> None:
     page = prose("how-to/put-urgent-work-first.md")
     bound_s = Priority().longest_wait_us() // 1_000_000
-    each_s = int(Priority().point_s)
     hours, rest = divmod(bound_s, 3600)
-    assert f"({PRIORITY_MAX} − (−{-PRIORITY_MIN})) × {each_s} s = {bound_s:,} s = {hours} h {rest // 60} min" in page
-    assert f"priority × {each_s} s" in page
-    assert f"clamped to −{-PRIORITY_MIN} … {PRIORITY_MAX}" in page
+    assert f"overtake a task for up to {hours} h {rest // 60} min" in page
 
 
-def test_windows_and_lanes_have_the_documented_sizes() -> None:
-    page = prose("how-to/put-urgent-work-first.md")
-    assert f"up to {ROOM:,} rows" in page
-    assert f"({ROWS_IN_MEMORY:,} together" in page
+def test_lanes_have_the_documented_sizes() -> None:
     page = prose("how-to/limit-what-runs.md")
     slots = {lane.name: lane.slots for lane in LANES}
     assert f"`default` with {slots.pop('default')} slots" in page
@@ -104,7 +82,7 @@ def test_the_tables_of_the_ledger_are_all_described() -> None:
 
 def test_times_and_bounds_are_those_of_the_code() -> None:
     ledger, crash, guarantees = (
-        prose(name) for name in ("explanation/ledger.md", "how-to/use-transactions.md", "explanation/guarantees.md")
+        prose(name) for name in ("explanation/ledger.md", "how-to/use-a-client.md", "explanation/guarantees.md")
     )
     assert f"the retention time ({RETENTION_S / DAY_S:g} days)" in ledger
     assert f"until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after the task has ended" in prose(
@@ -112,7 +90,7 @@ def test_times_and_bounds_are_those_of_the_code() -> None:
     )
     assert f"a history of more than {HISTORY_KEPT}" in prose("explanation/architecture.md")
     assert f"last until {IDEMPOTENCY_WINDOW_S / DAY_S:g} days after their task has ended" in crash
-    assert f"`grace_s` ({GRACE_S:g}) seconds" in prose("reference/workers.md")
+    assert f"`grace_s` ({GRACE_S:g}) seconds" in prose("how-to/run-workers.md")
     assert f"`retry_s` ({RETRY_S:g}) seconds" in prose("how-to/use-a-client.md")
     assert MAX_RESULT_BYTES == MAX_PAYLOAD_BYTES == 1 << 20
     assert "JSON of at most 1 MiB" in guarantees

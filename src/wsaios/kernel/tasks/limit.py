@@ -45,6 +45,12 @@ class Rate(msgspec.Struct, frozen=True):
 
     With `burst` it is a token bucket of that capacity, which starts full and refills evenly by `amount` every `per_s`
     seconds. This spreads the starts out: in any t seconds, at most burst + amount × t / per_s can be used.
+
+    No task may cost more than `burst`, or than `amount` without one. A refund returns only what is still in the window,
+    or what fits into the bucket. Tasks without a cost start while anything is left.
+
+    To reach the rate, allow a burst of at least 50 ms worth of calls, and enough for the costs of all the calls that
+    run at once.
     """
 
     amount: float
@@ -59,6 +65,9 @@ class Learn(msgspec.Struct, frozen=True):
     call raises `RetryAfter`, or an exception that reports a rate limit or an overload. Near the level at which that
     last happened, it grows more slowly. Source: additive increase, multiplicative decrease; Chiu and Jain, "Analysis of
     the Increase and Decrease Algorithms for Congestion Avoidance" (1989).
+
+    Exceptions named ``RateLimitError`` or ``TooManyRequests`` count too. `RetryAfter` also pauses new calls for its
+    delay. If all calls get 503, one is tried each second. A restart resets the limit.
 
     Attributes:
         start: The limit at the start.
@@ -78,9 +87,14 @@ class Limit(msgspec.Struct, frozen=True):
 
     A micro-batch counts as one call. A `Limit` without `running`, `rates` or `learn` means no limit.
 
+    A limit on a handler or lane replaces only the parts that it sets, and a wildcard never overrides code. Lowering a
+    limit interrupts no call. A tenant's limit leaves out callbacks, and a model on a server never exceeds its declared
+    `running`. A cost or resource that no limit names, other than ``gpu``, is ignored with a warning. A task that needs
+    more than the whole limit is paused until you raise the limit and resume the task.
+
     Attributes:
         on: ``"lane:gpu"``, ``"handler:embed"``, ``"tenant:acme"`` or ``"key:db"``. ``"tenant:*"`` applies separately to
-        each tenant that has no limit of its own.
+            each tenant that has no limit of its own.
         running: Maximum in use at once. ``"tasks"`` counts calls; any other name is a resource that tasks request.
         rates: Maximum started per period. ``"requests"`` counts calls; any other name is a cost that tasks declare.
         learn: Also adapts the number of concurrent calls automatically.

@@ -266,6 +266,24 @@ def kind_of(spec: HandlerSpec | None) -> ModelKind | None:
 class Processes(msgspec.Struct, frozen=True):
     """Settings for the worker processes of a ``"process"`` lane.
 
+    Calls that take less than 10 ms are prefetched: they are sent to a process that is still working. If a lane has more
+    slots than processes, the extra slots prefetch calls of any length, and even an urgent task can't overtake those.
+    Each call of a `backlog` takes a slot, so allow that many more slots than processes.
+
+    Processes import a handler by name. To run a lambda, a partial or a method, store it in a module and use its import
+    path, such as ``work:model.predict``, as the handler's name. A pool has these limits:
+
+    - Before each call, `contextvars` are reset to the values that they had after your imports. That affects the
+      settings of `decimal` and NumPy, and Flask's application context.
+    - Each process keeps the log levels that it started with, so call ``logging.basicConfig()`` at the top of a module.
+    - A process is replaced after a `MemoryError`. When one is stopped, `atexit` functions get one second.
+    - An ``os.chdir()`` at the top of your module runs in every process that imports it, so use an absolute path.
+    - Only plain functions may fork or use `multiprocessing`, and the scheduler sees nothing that a child returns, logs
+      or saves. Under systemd, set ``KillMode=mixed``, or stopping the service kills those children at once.
+    - On Linux, forked children die with their parent. Grandchildren, children of other threads and programs started
+      with `subprocess` don't, so stop those before you restart a scheduler that was killed.
+    - Handlers can't use the scheduler's `goals`, `rules` or `optimizer`, and `stop` and `drain` are no-ops.
+
     Attributes:
         count: Maximum number of workers; None for one per slot. With fewer, short calls queue in the workers' pipes.
         max_tasks: Replace a worker after this many calls; 0 for never.
@@ -297,6 +315,11 @@ class Processes(msgspec.Struct, frozen=True):
 
 class LaneSpec(msgspec.Struct, frozen=True):
     """A lane: a named pool of slots.
+
+    A fraction of a GPU must fit on one GPU, and more than one is rounded up. Local lanes that declare no GPUs share the
+    machine's, under the limit ``machine:local``. In a process lane, a call sees only its own GPUs, numbered from 0.
+
+    Small tasks can't starve a large one. They only skip ahead if they aren't expected to delay it.
 
     Attributes:
         kind: ``"async"`` for coroutines; ``"thread"`` or ``"process"`` for plain functions.

@@ -108,6 +108,19 @@ def submit_in(
         schema: the schema of the ledger, which must be in the same database.
         **options: those of `Scheduler.submit`; the handler's defaults apply to the others.
 
+    psycopg2 isn't supported, and SQLAlchemy uses it by default before version 2.1, so start your engine's URL with
+    ``postgresql+psycopg://``. You can't use two-phase commit, because the transaction may send a NOTIFY. Another
+    submission with the same `idempotency_key` waits for your transaction. Above READ COMMITTED, `depends_on` raises a
+    serialization failure (40001) if a task ended after your snapshot and has been pruned; retry the transaction.
+
+    A database user other than the ledger's needs ``USAGE`` on the schema, and these privileges in it:
+
+    - ``SELECT`` on ``live``, ``outcome`` and ``migration``
+    - ``SELECT, INSERT`` on ``intake``
+    - ``SELECT, INSERT, UPDATE`` on ``idempotency``
+    - ``SELECT, UPDATE`` on the sequence ``intake_id``
+    - ``SELECT`` on ``owner`` and ``pruned_until``, only for `depends_on` above READ COMMITTED
+
     Raises:
         InvalidInput, IdempotencyConflict, LedgerTooNew: nothing was submitted, and the transaction can continue.
             InvalidInput is also raised if no transaction is open and the connection would commit at once.

@@ -62,6 +62,11 @@ class LifecycleMixin(ABC):
         database lock. Shutdown then waits at most `grace_s` plus one second. After a signal, it waits at most two
         seconds for a scheduler that has not acquired the ledger yet.
 
+        In an ``async with scheduler:`` block, SIGTERM interrupts the block, stops the scheduler and ends the process,
+        unless you have installed your own signal handler. Signals only reach a scheduler on the main thread's event
+        loop. Tasks that outlast `grace_s` are queued again without using an attempt, but at-most-once tasks that had
+        begun end as ``lost``.
+
         Raises:
             Fenced, Exception: the scheduler had to stop by itself, for example because the ledger's lock file was
                 deleted and another scheduler acquired the ledger. Restart the process.

@@ -93,7 +93,17 @@ class TriggerDeclarations(ABC):
           `callback`. Each firing uses the version that new runs get at that time. Nothing starts until the workflow is
           published.
 
-        Arguments, rows and input may contain ``${ … }`` CEL expressions over `trigger` (`name`, `at`, `at_us`, `key`).
+        Arguments, rows and input may contain ``${ … }`` CEL expressions over `trigger`: its `name`, `at`, `at_us`,
+        `key` and `date`, which is the scheduled day in `tz`. A run whose input expression failed can't be retried.
+
+        Schedules may also use ``L``, ``LW`` and ``MON#1``, but not ``@reboot`` or ``?``. Sunday is 0, 7 or ``SUN``.
+        Times up to a minute late always fire, and an edited schedule catches up only if a firing was due under the old
+        one. If the system clock is set back, the scheduler's clock runs at half speed until the two agree, so triggers
+        fire early by the system clock.
+
+        `name` must be unique. With ``"queue"``, at most 1,000 firings wait, and replayed work never blocks a firing.
+        With `workflow`, `max_cost` is an option too. With `rows`, `reuse` is off by default. ``batch run``, and any
+        scheduler with ``serves=False``, fires nothing.
 
         Raises:
             InvalidInput: names the invalid argument and the cause.
@@ -160,6 +170,8 @@ class TriggerDeclarations(ABC):
 
         Options are as for `cron`, but `overlap` defaults to ``"allow"``. Without `arguments` or `input`, the event's
         data is passed as keyword arguments. Expressions can use `event` (`name`, `id`, `data`).
+
+        A condition that can't be evaluated doesn't match, and `TriggerView.fault` has the error.
         """
         return self._declare(declare.event(event, where), handler, arguments, {**options, "workflow": workflow})
 

@@ -18,7 +18,7 @@ PROMPT = {"prompt": "hello"}
 
 
 def documented_waits():
-    page = (Path(__file__).parents[4] / "docs/reference/handlers.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/how-to/write-a-handler.md").read_text(encoding="utf-8")
     (table,) = (paragraph for paragraph in page.split("\n\n") if paragraph.startswith("| wait |"))
     return [line.replace("`", "").strip("| ").split(" | ") for line in table.splitlines()[2:]]
 

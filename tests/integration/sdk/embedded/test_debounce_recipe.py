@@ -13,7 +13,7 @@ from wsaios import Client, Scheduler
 
 @pytest.mark.slow
 async def test_a_burst_gets_one_summary_and_an_old_message_does_not_wait_for_its_end(url):
-    guide = (ROOT / "docs/reference/limits.md").read_text()
+    guide = (ROOT / "docs/how-to/limit-what-runs.md").read_text()
     recipe = re.search(r"## Debounce.*?```python\n(.*?)```", guide, re.DOTALL)[1]
     messages = []
     summaries = []
