@@ -28,6 +28,7 @@ _BINARY_FIELDS: Final = {
 """Maps each family with binary data of unbounded size to the `Commit` field that holds the data."""
 _MAY_HOLD_VECTORS: Final = ("results", "passed", "entries")
 _COMPLETION: Final = msgspec.json.Decoder(Completion)
+_PLAIN_COMPLETION: Final = Completion()
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
 PASSED: Final = "the stored fence of a task that moves to its next handler"
 OF_LIVE_TASKS: Final = (
@@ -169,6 +170,13 @@ def entries_of(rows: Iterable[Sequence[Any]]) -> list[IndexEntry]:
         )
         for batch, task, handler, digest, occurrence, limit, job, ended, data in rows
     ]
+
+
+def completion_text(completion: Completion | None) -> str | None:
+    """Return the column `completion` of an entry. A function's result mostly has only defaults, which are left out."""
+    if completion is None:
+        return None
+    return "[]" if completion == _PLAIN_COMPLETION else as_json(completion)
 
 
 def entry_changes(commit: Commit) -> list[tuple[str, list[IndexEntry]]]:

@@ -11,7 +11,16 @@ import msgspec
 
 from wsaios.kernel.ports.ledger import Commit, Payload, StageAdvance
 from wsaios.kernel.tasks.task import Batch, BatchState, Failure, Task
-from wsaios.ledger.prepared import CHECKPOINTS_REMOVE, PASSED, Makers, Write, as_json, entry_changes, record_changes
+from wsaios.ledger.prepared import (
+    CHECKPOINTS_REMOVE,
+    PASSED,
+    Makers,
+    Write,
+    as_json,
+    completion_text,
+    entry_changes,
+    record_changes,
+)
 
 PURGE_CHOOSE: Final = "purge_choose"
 """The statement that selects the tasks to purge. `CommitWriter` then deletes them."""
@@ -220,7 +229,7 @@ def _answer_index_writes(commit: Commit) -> list[Write]:
     writes = []
     for name, entries in entry_changes(commit):
         columns = _columns(names, [msgspec.structs.astuple(entry) for entry in entries])
-        columns["completions"] = [entry.completion and as_json(entry.completion) for entry in entries]
+        columns["completions"] = [completion_text(entry.completion) for entry in entries]
         writes.append(Write(name, columns))
     return writes
 
