@@ -181,3 +181,21 @@ async def test_a_new_standby_warns_only_after_a_new_leader_had_time_to_record_it
                 assert warnings.empty()
                 monkeypatch.setattr("wsaios.server.rest.leader_link._TAKEOVER_S", 0)
                 assert await warnings.get() == address.url
+
+
+async def test_a_service_that_has_handed_over_does_not_take_itself_for_the_leader(tmp_path, monkeypatch):
+    monkeypatch.setattr("wsaios.server.rest.leader_link._TAKEOVER_S", 0)
+    warnings = []
+    log = SimpleNamespace(warning=lambda message, **_: warnings.append(message))
+    role = "owner"
+    async with wsaios.Scheduler(tmp_path / "ledger.db") as scheduler:
+        link = LeaderLink(GatewayResponder(scheduler), lambda: role, b"", log)
+        with socket.socket() as not_listening:
+            not_listening.bind(("127.0.0.1", 0))
+            address = OwnAddress(f"http://127.0.0.1:{not_listening.getsockname()[1]}")
+            async with link.running(address):
+                role = "standby"
+            async with link.running(address):
+                assert not link.may_forward({})
+
+    assert warnings == []
