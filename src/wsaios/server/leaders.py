@@ -5,7 +5,7 @@ from typing import Any, Final
 from wsaios.batches.sharing.joined_runs import adds_no_work
 from wsaios.batches.sharing.ledger_sharing import BATCH_RUN_OF, WORKFLOW_RUN, is_batch_command
 from wsaios.kernel.errors import NeedsLeader
-from wsaios.ledger.leadership import COPY_OF, Holder
+from wsaios.ledger.leadership import Holder
 from wsaios.scheduler import requests
 from wsaios.sdk.embedded.scheduler import Scheduler
 from wsaios.server.rest.leader_status import LeaderKind, LeaderStatus
@@ -41,7 +41,7 @@ def _public_name(leader: Holder) -> str:
     """Return a name that every tenant may see. A batch's own name has that of its input file."""
     if leader.who.startswith(BATCH_RUN_OF):
         return "batch run"
-    return leader.who.replace(COPY_OF, "worker of ", 1) if leader.who.startswith(COPY_OF) else leader.who
+    return leader.shown_name
 
 
 def _kind_of(leader: Holder) -> LeaderKind:

@@ -240,7 +240,7 @@ def test_the_rule_holds_on_a_running_scheduler(project):
 
     with worker():
         project.shout("a", handler="shout")
-        assert "using the scheduler" in project.done.err
+        assert "using the scheduler 'worker of app:scheduler'" in project.done.err
     with worker():
         project.shout("ab", "--dry-run", "--json", handler="shout")
         assert project.done.json == {"rows": 2, "reused": 1, "to_run": 1}

@@ -39,7 +39,9 @@ async def name_scheduler(host: WorkflowHost, command: WorkflowCommand) -> None:
         children = await asyncio.to_thread(plans_of_children, host.url, plans)
         if functions := functions_of([*plans, *children]):
             edited = await asyncio.wait_for(host.ask(EditedFilesOf(functions)), _ANSWER_S)
-    note = f"the running scheduler {holder.who!r} executes the steps, with its own environment variables and code"
+    note = (
+        f"the running scheduler {holder.shown_name!r} executes the steps, with its own environment variables and code"
+    )
     if edited:
         note += f"; restart it to load what was edited since its import: {', '.join(edited)}"
     print_stderr(printable(note))
