@@ -27,14 +27,10 @@ def words(text: str) -> set[str]:
     return set(re.findall(r"`(\w+)`", text))
 
 
-def test_tables_have_the_fields_of_the_schema() -> None:
-    assert first_column("Workflow fields") == set(SCHEMA["properties"])
-    assert first_column("Step fields") == set(SCHEMA["$defs"]["step"]["properties"])
-    assert words(section("Step fields")) >= {
-        *SCHEMA["$defs"]["http"]["properties"],
-        *SCHEMA["$defs"]["wait_for"]["properties"],
-    }
-    assert words(section("Input")) == set(SCHEMA["$defs"]["declaration"]["properties"])
+def test_the_generated_page_has_the_fields_of_the_schema() -> None:
+    page = (DOCS / "reference" / "workflow-fields.md").read_text(encoding="utf-8")
+    for schema in (SCHEMA, *SCHEMA["$defs"].values()):
+        assert words(page) >= set(schema["properties"])
 
 
 def test_names_functions_and_bounds_are_those_of_the_code() -> None:

@@ -183,7 +183,7 @@ def timeout_advice(view: RunView, steps: Sequence[StepView]) -> Iterator[str]:
         if _only_waited(step) and step.failure is not None and step.failure.kind == "TimedOut":
             yield (
                 f"an event that is emitted before {step.id} waits is dropped; one that is sent to its run is kept: "
-                'use `wsaios workflow signal RUN EVENT`, or see "Wait for a webhook" in how-to/wait-for-approval.md'
+                'use `wsaios workflow signal RUN EVENT`, or see "Wait for a webhook" in how-to/run-a-nightly-job.md'
             )
 
 

@@ -12,7 +12,12 @@ __all__ = ["GoalQueue", "ParamOptimizer", "RelationStore", "RuleEngine", "StateS
 
 
 class RuleEngine(rules.RuleEngine):
-    """Evaluates the built-in rules, and the rules that `add` defines in CEL."""
+    """Evaluates the built-in rules, and the rules that `add` defines in CEL.
+
+    The built-in rules apply to goals with a metric. ``builtin:analyze`` proposes the `analyze` action if the goal's
+    description contains 提升 (improve) or 增加 (increase). ``builtin:audit`` proposes `audit` if it contains 降低
+    (lower) or 减少 (reduce).
+    """
 
     def __init__(self) -> None:
         super().__init__(expressions=Cel(piece_steps=MAX_STEPS))

@@ -62,6 +62,20 @@ class RuleEngine:
     def add(self, name: str, *, when: str, then: Mapping[str, object], on_error: OnError = "ignore") -> None:
         """Add a rule, or replace the one with this name.
 
+        The condition can read:
+
+        - ``goal``: its `id`, `desc`, `priority`, `tenant`, `metric`, `direction`, `target`, `weight`, `cycles`, the
+          metric's `value`, and `spent` with `seconds`, `tokens` and `cost`.
+        - ``state``: the shared state, as in ``state.site.load``.
+        - ``outcomes``: the goal's last cycles, newest first, each with `actions`, `workflow`, `params`, `ok`, `error`,
+          `reward`, `value`, `duration_s`, `tokens` and `cost`.
+        - ``relations.entities``: the entities by id, as in ``relations.entities.shop.attrs.tier``.
+        - ``relations.by_type.TYPE``: a list of entities, each with `id`, `type` and `attrs`. Use this for loops, since
+          it can handle 10,000 entities.
+        - ``relations.links``: all links, each with `src`, `dst`, `type` and `props`. This copies the whole graph.
+        - ``relations.reach["ID"]``: the entities that can be reached from ID, each with a weight. That is 1 for a
+          direct link, and is multiplied by 0.7 for each further link.
+
         Args:
             name: The rule's name. A goal's cycles list the names of the rules that fired.
             when: A CEL condition over ``goal``, ``state``, ``relations`` and ``outcomes``.
