@@ -63,7 +63,7 @@ def test_other_refusals_shorten_nothing(message, chars):
 
 @pytest.mark.parametrize(
     "texts, sent",
-    [("ABCD", "CD"), ("ABCDBX", "CDBX"), ("ABCX", "CX"), ("XBCD", "XCD"), ("AXCD", "AXCD"), ("XYZ", "XYZ")],
+    [("ABCD", "CD"), ("ABCDCX", "CDCX"), ("ABCX", "CX"), ("XBCD", "XCD"), ("AXCD", "AXCD"), ("XYZ", "XYZ")],
 )
 def test_only_turns_that_the_request_has_word_for_word_are_left_out(texts, sent):
     assert sent_by(Fitting([{"role": "user", "content": text} for text in texts], turns_of("abcd"), "c")) == sent
