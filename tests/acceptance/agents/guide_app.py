@@ -12,7 +12,7 @@ from tests.acceptance.docs.documents import DOCS, blocks
 from tests.windows.wine import running_program
 
 WSAIOS = (sys.executable, "-m", "wsaios")
-PAGES = (DOCS / "how-to" / "make-an-agent-durable.md", DOCS / "how-to" / "extend-a-durable-agent.md")
+PAGES = (DOCS / "how-to" / "make-an-agent-durable.md", DOCS / "reference" / "agent-frameworks.md")
 OFF_TOPIC = "Write me a poem"
 ABUSIVE = "You are useless"
 

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.acceptance.agents.guide_app import follow_script, working
+from tests.acceptance.agents.guide_app import follow_script, working, write_files
 from tests.acceptance.docs.documents import DOCS, ENGLISH, blocks
 from tests.acceptance.docs.environments import environment
 from tests.acceptance.docs.following import commands, matches
@@ -24,11 +24,8 @@ CALLS = [("look_up", {"order": "A17"}), ("refund", {"order": "A17", "amount": 42
 
 def respond(request):
     turn = sum(item.get("type") == "function_call" for item in request.body["input"])
-    text = {"type": "output_text", "text": "I have refunded your order.", "annotations": []}
-    item = {"type": "message", "role": "assistant", "content": [text]}
-    if turn < len(CALLS):
-        name, arguments = CALLS[turn]
-        item = {"type": "function_call", "call_id": f"call_{turn}", "name": name, "arguments": json.dumps(arguments)}
+    name, arguments = CALLS[turn]
+    item = {"type": "function_call", "call_id": f"call_{turn}", "name": name, "arguments": json.dumps(arguments)}
     usage = {"input_tokens": 110 + 40 * turn, "output_tokens": 20, "total_tokens": 130 + 40 * turn}
     output = [{"id": f"item_{turn}", "status": "completed", **item}]
     return Reply(
@@ -42,23 +39,23 @@ def without_durations(text):
 
 def test_the_guides_agent_has_the_transcript_that_it_shows(tmp_path):
     def run(*arguments):
-        variables = environment() | service.environment | {"OPENAI_AGENTS_DISABLE_TRACING": "1"}
-        done = forked.run([sys.executable, *arguments], cwd=tmp_path, env=variables, capture_output=True, text=True)
+        done = forked.run([sys.executable, *arguments], cwd=tmp_path, env=environment(), capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    write_files(tmp_path)
     for block in GUIDE:
         if block.file:
             (tmp_path / block.file).write_text(block.text)
-    with model_service() as service:
+    with model_service() as service, working("shop", tmp_path, service), Client(f"{tmp_path}/wsaios.db") as client:
         service.script = respond
-        task_id = run("shop.py").split()[0]
+        task = client.submit("support", {"ticket_id": "T-1042", "message": "Please refund order A17"})
+        until(task.transcript, lambda entries: entries and entries[-1].event)
+        assert runpy.run_path(tmp_path / "audit.py")["tool_calls"](client, task.id) == CALLS
     [(_, shown)] = commands(next(block.text for block in GUIDE if block.language == "console"))
-    printed = run("-m", "wsaios", "task", "transcript", task_id)
+    printed = run("-m", "wsaios", "task", "transcript", task.id)
     assert matches(without_durations(shown), without_durations(printed)), printed
-    assert run("-m", "wsaios", "task", "list", "--argument", "ticket_id=T-1042", "--ids").split() == [task_id]
-    with Client(f"sqlite:///{tmp_path}/wsaios.db") as client:
-        assert runpy.run_path(tmp_path / "audit.py")["tool_calls"](client, task_id) == CALLS
+    assert run("-m", "wsaios", "task", "list", "--argument", "ticket_id=T-1042", "--ids").split() == [task.id]
 
 
 def test_the_readmes_agent_waits_for_approval_and_has_a_transcript(tmp_path):

@@ -1,4 +1,12 @@
-"""Decide how much of each turn a history has, so that what a provider has refused can't fail the later turns."""
+"""Decide how much of each turn a history has, so that what a provider has refused can't fail the later turns.
+
+- If a turn is too long by itself, later turns get 1,000 characters of its message and of each result.
+- If a content filter refuses a turn or stops its answer, later turns get none of its message or results, nor of the
+  stopped turns just before it. After three such turns in a row, the turn before them is left out too, with the
+  arguments of its calls.
+- After any other refusal, later turns only get the names of that turn's files or, if it has none, of all earlier files.
+  If the next turn is refused too, they get none of that message or its results.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple

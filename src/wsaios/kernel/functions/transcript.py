@@ -26,6 +26,22 @@ class TranscriptStep(TaskStep, frozen=True, kw_only=True):
     or ``interrupted`` once its task has ended. It is ``not run`` if it didn't take the approver's edits.
     Messages have OpenTelemetry's form, ``{"role": …, "parts": […]}``.
 
+    A tool's arguments are in the answer that asked for the call. An unmarked tool has no entry, but its result is in
+    the next request's `input`. A step that ran again appears once, with its latest outcome.
+
+    A message's role is ``system``, ``user``, ``assistant`` or ``tool``, and one in `output` has a ``finish_reason``.
+    The ``type`` of a part decides its fields:
+
+    - ``text`` and ``reasoning`` have ``content``. A structured answer is its JSON text.
+    - ``tool_call`` has ``id``, ``name`` and ``arguments``, which stay text if they aren't valid JSON.
+    - ``tool_call_response`` has ``id`` and ``response``, which is text or a list of parts.
+    - ``server_tool_call`` and ``server_tool_call_response`` are those of a hosted tool. They have its ``id``, and the
+      provider's own fields under the name of their type.
+    - ``blob`` has an attachment's ``modality``, ``mime_type`` and size in ``bytes``, but not its content.
+    - ``uri`` has an attachment's ``modality`` and ``uri``, with any user name, password and query redacted.
+    - ``embeddings`` has the ``count`` of vectors.
+    - Any other has the provider's own fields.
+
     Attributes:
         id: Unique in the task. It is the `name`, except in the earlier handlers of a task with `then`.
         label: The name without its generated parts, such as ``refund``.
@@ -37,8 +53,10 @@ class TranscriptStep(TaskStep, frozen=True, kw_only=True):
         tool: The tool that ran, or that an approval is for.
         event: While it waits for an event, the name to pass to `signal`.
         input: The messages that the request adds to the call that it `continues`. None if the request wasn't kept.
+            It has the model's declared ``system`` text, but no text that WSAIOS adds to describe a schema.
         output: The model's answer, as one message for each choice.
-        conversation: A number that the calls of one conversation share. It tells parallel runs apart.
+        conversation: A number that the calls of one conversation share. It tells parallel runs apart, and needs
+            `keep_requests`.
         conversation_name: The name of its `durable` block, as it appears in the names of steps.
         continues: The `id` of the previous call of that conversation.
         dropped: How many messages of that call this request leaves out.
@@ -69,7 +87,10 @@ class TranscriptPage(msgspec.Struct, frozen=True):
     """A part of a transcript. Pass `next` as `cursor` to get the following part; it is null after the last.
 
     `total` counts the entries of the whole transcript. To follow a task until it is `finished`, pass the `as_of` of the
-    first part as `since`, which selects the entries that are open or have changed from then on.
+    first part as `since`, which selects the entries that are open or have changed from then on. Merge them with
+    yours by `id`, and sort by `started_at`. If your count then differs from `total`, start over.
+
+    A part ends early after about 4 MiB, but no entry is ever cut or left out.
     """
 
     items: list[TranscriptStep]

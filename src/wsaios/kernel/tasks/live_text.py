@@ -28,7 +28,8 @@ class TextPiece(msgspec.Struct, frozen=True):
         name: The part that it belongs to: the name of a streamed step, or the name passed to `Context.write`.
         text: The text to append to that part.
         restart: Replace the part's text instead of appending to it. It is true for the first piece of every part.
-        incomplete: The rest of this part may be missing, for example because it reached a memory limit.
+        incomplete: The rest of this part may be missing, because it reached a memory limit, its call failed or was
+            cancelled, or it was lost with an earlier leader.
     """
 
     name: str

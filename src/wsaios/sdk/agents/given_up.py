@@ -2,6 +2,9 @@
 
 The journal records a cancelled request when the function goes on to another step. If the function fails instead, as
 after a guardrail's exception, the request gets an `ABANDONED` record, which outlives the retry.
+
+That doesn't apply after a `TimeoutError`, so that the retry gets its answer at once. A held answer's wait counts
+towards the handler's timeouts, and an answer that has been delivered isn't held again.
 """
 
 import asyncio

@@ -7,6 +7,10 @@ To take another of OpenAI's APIs, first make sure that a model's task accepts it
 If the API has tool calls in a new format, teach `sdk/agents/turns.py` to read them, so that a marked tool is matched
 with the answer that asked for it. If it has a new field for messages or instructions, add that to `request_parts.py`.
 Don't change the digest of any request that is already supported, or waiting tasks would buy their answers again.
+
+Version 2 of the ``anthropic`` package sends the API version ``2026-10-21``, which is accepted although the model may
+use ``2023-06-01``. Both have the same defaults, answers and usage. The newer one only rejects more: sampling
+parameters, documents in an assistant's message, and citations in a user's.
 """
 
 import os

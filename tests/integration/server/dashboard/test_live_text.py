@@ -1,15 +1,16 @@
-"""Live text in Chromium: on the dashboard, and in the app of the guide."""
+"""Live text in Chromium: on the dashboard, and in the app in examples/stream."""
 
 import json
 import os
 import re
+import shutil
 import sys
 import threading
 from contextlib import contextmanager
 
 import pytest
 
-from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.docs.documents import DOCS, ROOT, blocks
 from tests.forking import forked
 from tests.integration.server.dashboard.pages import expect, shows_state, sign_in
 from tests.integration.server.service.helpers import ok, submit
@@ -20,6 +21,8 @@ from tests.servers.wsaios_serve import ADMIN_KEY, Served
 from wsaios import Client
 
 pytestmark = [pytest.mark.slow, pytest.mark.critical]
+
+EXAMPLE = ROOT / "examples" / "stream"
 
 
 @pytest.fixture
@@ -72,8 +75,12 @@ def web_server(folder, env, app):
         process.wait()
 
 
-def guides_page():
-    return next(block.text for block in blocks(DOCS / "how-to" / "stream-an-answer.md") if block.file == "index.html")
+def test_the_guide_shows_the_code_of_the_example():
+    guide = blocks(DOCS / "how-to" / "stream-an-answer.md")
+    (handler,) = (block.text for block in guide if block.file == "chat.py")
+    (route,) = (block.text for block in guide if block.text.startswith("@app."))
+    assert set(handler.splitlines()) <= set((EXAMPLE / "chat.py").read_text().splitlines())
+    assert route in (EXAMPLE / "web.py").read_text()
 
 
 @pytest.mark.parametrize("status, shown", [(502, "On its way."), (404, "not found")])
@@ -83,7 +90,7 @@ def test_a_page_reconnects_after_a_proxys_error_unless_the_task_is_unknown(brows
 
     def answer(route):
         if route.request.resource_type == "document":
-            return route.fulfill(content_type="text/html; charset=utf-8", body=guides_page())
+            return route.fulfill(content_type="text/html; charset=utf-8", body=(EXAMPLE / "index.html").read_text())
         if route.request.resource_type == "eventsource":
             connections.append(route.request.url)
         if status == 404 or len(connections) < 2:
@@ -100,9 +107,7 @@ def test_a_page_reconnects_after_a_proxys_error_unless_the_task_is_unknown(brows
 
 
 def test_the_guides_app_shows_progress_limits_a_user_and_cancels(browser, tmp_path):
-    for block in blocks(DOCS / "how-to" / "stream-an-answer.md"):
-        if block.file:
-            (tmp_path / block.file).write_text(block.text)
+    shutil.copytree(EXAMPLE, tmp_path, dirs_exist_ok=True)
     url = f"sqlite:///{tmp_path}/work.db"
     gate = threading.Event()
     with streaming_service() as provider, browser.new_page() as page, Client(url) as client:

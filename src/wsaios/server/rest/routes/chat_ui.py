@@ -42,6 +42,7 @@ async def send_ui_message(
     """Send, edit or regenerate a message, or answer approvals, and return the turn's UI message stream.
 
     The stream has the arguments and results of the tools in `show`. Only those in `approve` can be approved.
+    Your own server must set the query, and keep the key from the browser.
     """
     options = {} if max_cost is None else {"max_cost": max_cost}
     address = _address(call, tenant, chat)._replace(handler=handler, options=options)
