@@ -17,7 +17,7 @@ from typing import Any, get_args, is_typeddict
 
 import typer
 
-from tools import config_reference, monitoring_reference, workflow_reference
+from tools import config_reference, monitoring_reference, routes_reference, workflow_reference
 from tools.api_methods import METHODS
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -47,6 +47,7 @@ def main(arguments: list[str]) -> int:
         PAGES / "errors.md": errors_page(),
         PAGES / "cli.md": cli_page(),
         PAGES / "monitoring.md": _page([monitoring_reference.page()]),
+        PAGES / "routes.md": _page([routes_reference.page()]),
         PAGES / "workflow-fields.md": _page([workflow_reference.page()]),
         PAGES / "configuration.md": _page([config_reference.page()]),
         SCHEMA: config_reference.schema(),

@@ -1,4 +1,8 @@
-"""Remove the secrets from a configuration that is stored or shown, and put a node's own secrets back."""
+"""Remove the secrets from a configuration that is stored or shown, and put a node's own secrets back.
+
+The secrets are the user, password and query of an address, the path of a webhook, and any text under a key such as
+``token``, ``api_key``, ``password``, ``secret`` or ``headers``.
+"""
 
 import re
 from typing import Any, Final

@@ -1,4 +1,8 @@
-"""Keep in memory what clients do not send again: signed thinking and tool calls, and responses continued by id."""
+"""Keep in memory what clients do not send again: signed thinking and tool calls, and responses continued by id.
+
+Tenants can only reach their own entries. Once the entries exceed 128 MiB in total, the tenant that uses the most memory
+loses its oldest ones.
+"""
 
 import asyncio
 from collections import Counter, OrderedDict

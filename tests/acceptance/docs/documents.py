@@ -10,7 +10,15 @@ ROOT: Final = Path(__file__).resolve().parents[3]
 DOCS: Final = ROOT / "docs"
 ENGLISH: Final = ROOT / "README.md"
 CHINESE: Final = ROOT / "README.zh-CN.md"
-GENERATED: Final = {"api.md", "cli.md", "configuration.md", "errors.md", "monitoring.md", "workflow-fields.md"}
+GENERATED: Final = {
+    "api.md",
+    "cli.md",
+    "configuration.md",
+    "errors.md",
+    "monitoring.md",
+    "routes.md",
+    "workflow-fields.md",
+}
 
 _FENCE: Final = re.compile(r"^```(.*)$")
 _HEADING: Final = re.compile(r"^(#{1,6}) (.+)$")

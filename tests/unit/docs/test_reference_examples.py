@@ -8,7 +8,7 @@ from tests.acceptance.docs.documents import DOCS, GENERATED, blocks, name
 from tests.acceptance.docs.following import commands
 from wsaios.cli.root import app
 
-NOTHING_TO_WRITE = {"bounds.md", "glossary.md"}
+NOTHING_TO_WRITE = {"glossary.md"}
 PAGES = [page for page in sorted((DOCS / "reference").glob("*.md")) if page.name not in GENERATED]
 BLOCKS = [block for page in PAGES for block in blocks(page)]
 LAST_LINE_OF_INTRODUCTION = 12

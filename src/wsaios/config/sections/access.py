@@ -26,6 +26,13 @@ _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
     """How JWTs are verified: with a secret for the HS algorithms, otherwise with the keys at `jwks_url`.
 
+    Keycloak puts roles in ``realm_access.roles``, Entra in ``roles``, and Auth0 in ``permissions``. When a token has
+    several roles, the highest one applies.
+
+    The server allows 30 seconds of clock skew. It refreshes the issuer's keys every five minutes, and when a token
+    refers to an unknown key. The secret for ``HS256``, ``HS384`` or ``HS512`` must be at least 32, 48 or 64 bytes long,
+    respectively.
+
     Attributes:
         algorithm: The only signature algorithm that is accepted, such as ``RS256``, ``ES256`` or ``HS256``.
         issuer: The value that the claim ``iss`` must have.
@@ -52,6 +59,13 @@ class JwtConfig(msgspec.Struct, frozen=True, kw_only=True):
 class Workload(msgspec.Struct, frozen=True):
     """The tenant and the role of the callers that have a SPIFFE ID.
 
+    Each certificate must have exactly one URI name. If several entries match that name, the most specific one wins. If
+    a request also has an API key, the key decides the tenant and role. Browsers always need a key.
+
+    If a renewed certificate's file is missing or half written, or its key doesn't match, WSAIOS logs a warning and
+    keeps using the previous files. Encrypted private keys work only for the service itself, and only without gRPC. The
+    service asks for the password at startup, and reuses it for renewed keys.
+
     Attributes:
         tenant: The tenant that the callers act as.
         role: The role that they have.
@@ -63,6 +77,19 @@ class Workload(msgspec.Struct, frozen=True):
 
 class Quota(msgspec.Struct, frozen=True, kw_only=True):
     """The quotas of one tenant. None means no bound.
+
+    Each server checks submissions against a recent measurement of the tenant's usage, plus whatever that server has
+    accepted since. `waiting` applies separately to tasks and to unfinished workflow runs. Data counts towards
+    `stored_bytes` until it's pruned or you delete its batch. Task results are always stored, even beyond the quota.
+
+    `running`, `cpu` and `memory_mb` create a limit called ``tenant:NAME``. Deleting the quota leaves this limit in the
+    ledger, so remove it with ``wsaios limit remove``.
+
+    A `running` quota of 4 or more reserves an eighth of its slots (at least one) for gateway requests, if their model
+    has a reserve too. The reserve is lifted while the tenant runs another task that may be waiting for these calls.
+
+    If you set `max_priority`, the tenant's workflow steps can't raise their priority, and its goals can't have a
+    `weight` above 1.
 
     Attributes:
         waiting: The most unfinished tasks that are not running.
@@ -105,6 +132,9 @@ class Quota(msgspec.Struct, frozen=True, kw_only=True):
 
 class AccessConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of access control.
+
+    Each server counts requests on its own, in a sliding window. To share the count, install the ``redis`` extra and set
+    `redis_url_env`. If Redis goes down, the servers count separately until it's back.
 
     Attributes:
         request_limit: The requests that one credential may make, such as ``100/s``.

@@ -23,6 +23,12 @@ class ClusterConfig(msgspec.Struct, frozen=True):
     The schedulers check each other's ``/readyz``, and clients try the healthy ones first. You can't log in to etcd with
     a client certificate. Once its authentication is on, etcd rejects client certificates that have a CommonName.
 
+    Nodes read the configuration key ``/wsaios/NAME/config`` twice a second. If it's missing, they use the oldest key
+    with the same prefix, such as ``config.bak``, and log a warning. While etcd is unreachable or the key is invalid,
+    nodes keep their configuration. A scheduler that starts meanwhile uses the newest version in the ledger, and a new
+    remote worker uses its own file. Each node validates a change separately and logs a rejection, but ``config apply``
+    only reports the leader's. Remote workers only reload the models that they were started with.
+
     Attributes:
         etcd: The client URLs of etcd's members.
         name: Separates the schedulers of different ledgers in one etcd.

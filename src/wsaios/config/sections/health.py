@@ -17,6 +17,8 @@ class HealthConfig(msgspec.Struct, frozen=True):
 
     An HTTP check fails on status 500 or higher, except 501. If you set your own `path`, it fails on 400 or higher.
 
+    If you reach a model's endpoint through a proxy, the check always uses HTTP.
+
     Attributes:
         check: The kind of check: an HTTP request, a TCP connection, or none.
         interval_s: The time between two checks. For TCP the default is 3.

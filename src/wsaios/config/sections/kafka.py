@@ -23,6 +23,17 @@ _NAME_RULE: Final = "must be 1 to 249 ASCII letters, digits or the characters _ 
 class KafkaConfig(msgspec.Struct, frozen=True, kw_only=True):
     """One topic. Paths are relative to the configuration file.
 
+    The leader reads every partition without joining the consumer group. It notices a new partition or a reset of the
+    group's offsets within seconds, and reads a new partition from its beginning. If the broker is down or rejects the
+    login, the service stays up and retries at least every 10 seconds, rereading the password file.
+
+    A record is identified by its cluster, position, timestamp, key, headers and value. If you edit `prompt`, records
+    that are read again keep their original answers, as long as they fit the new template. If a record has a
+    ``traceparent`` header, its work joins that trace.
+
+    Each outcome has a ``wsaios-source`` header with ``TOPIC:PARTITION:OFFSET``. A compacted `results` topic needs
+    records with keys. `keep` accepts paths such as ``customer.id``, and skips missing fields.
+
     Attributes:
         brokers: Some of the cluster's brokers, each as ``HOST:PORT``.
         topic: The topic to read.

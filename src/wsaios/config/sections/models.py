@@ -52,6 +52,14 @@ _OWN_HEADERS: Final = ("host", "content-length", "content-type", "transfer-encod
 class EndpointConfig(msgspec.Struct, frozen=True, kw_only=True):
     """One of several servers of a model.
 
+    Calls are first divided by weight. Among endpoints with the same model and weight, the model's `balance` decides. If
+    an endpoint has reached its `running`, the call goes to another with the same model and any weight above 0.
+
+    An endpoint that keeps failing or hanging only gets an occasional request until it recovers. After 5 such failures
+    in a row (3 if it's the model's only endpoint), it's marked ``unhealthy``. If calls couldn't connect to it, it's
+    healthy again as soon as it passes a health check. Editing the endpoints keeps their health and what they have read,
+    although a change of the API key, `health` or `timeout_s` resets their health.
+
     Attributes:
         base_url: The server's URL.
         weight: Its share of the calls, relative to the other servers. With 0 it is used only when they fail.

@@ -17,6 +17,16 @@ _PREFIX: Final = re.compile(r"[\w.:@-]{1,64}(/[\w.:@-]{1,64}){0,7}")
 class MqttConfig(msgspec.Struct, frozen=True, kw_only=True):
     """One broker. Paths are relative to the configuration file.
 
+    The service always verifies the broker's certificate. If the broker is down or rejects the login, the service logs
+    the cause, stays up, and retries at least every 10 seconds.
+
+    A retained message starts work only once, when it's published. Empty messages without a response topic are ignored,
+    since that's how senders clear a retained message.
+
+    Response topics must be shorter than 200 characters. They can't contain a wildcard, begin with ``$``, or be one of
+    the topics that start work. The service keeps track of up to 10,000 senders that wait for results. If a result is
+    too large for the broker, the reply has a ``ResultTooLarge`` error instead.
+
     Attributes:
         broker: Its address: ``mqtt://HOST:PORT``, or ``mqtts://HOST:PORT`` for TLS.
         prefix: The start of every topic.

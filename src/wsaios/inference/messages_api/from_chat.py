@@ -1,4 +1,12 @@
-"""Build a message of the Messages API, and the events of its stream, from a chat response or its chunks."""
+"""Build a message of the Messages API, and the events of its stream, from a chat response or its chunks.
+
+A tool call is omitted if the token limit cut it off. If the model's arguments aren't a JSON object, an unstreamed
+request gets status 502. A stream has the call with the input ``{"INVALID_JSON": TEXT}``, so that the agent can reject
+it. If the tool is unknown or has no required arguments, the agent might run that call anyway, so the stream ends with
+an error instead.
+
+``stop_reason`` is only ``stop_sequence`` if the server reports the sequence, as vLLM and SGLang do.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,4 +1,9 @@
-"""Check that a server has continued a stored response. Some accept ``previous_response_id`` and ignore it."""
+"""Check that a server has continued a stored response. Some accept ``previous_response_id`` and ignore it.
+
+If one endpoint rejects a response's id, the others are tried. Another endpoint's answer is only accepted if it echoes
+that field, or if the id came from the same base URL. Otherwise the caller gets the not-found error, and can send the
+whole history instead.
+"""
 
 import hashlib
 from typing import Any

@@ -1,4 +1,8 @@
-"""How many calls of a model are kept free for online calls."""
+"""How many calls of a model are kept free for online calls.
+
+Batch rows outrank new online calls after waiting about 17 hours. Even then, they take at most every second free slot
+while an online call is waiting, unless it is a ``flex`` request.
+"""
 
 from wsaios.config.sections.models import ModelConfig
 from wsaios.kernel.tasks.limit import default_reserve

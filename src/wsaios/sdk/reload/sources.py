@@ -1,4 +1,8 @@
-"""Where a new configuration comes from: the node's own file, and the cluster's key in etcd."""
+"""Where a new configuration comes from: the node's own file, and the cluster's key in etcd.
+
+An edit takes effect once the file has stayed the same for one second, or five seconds if keys were removed. SIGHUP
+applies it immediately. A missing file changes nothing, and an empty file is only applied on SIGHUP.
+"""
 
 import asyncio
 import socket

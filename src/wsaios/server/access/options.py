@@ -1,4 +1,8 @@
-"""Checks of the handlers and options in a task, batch, run, workflow step or trigger."""
+"""Checks of the handlers and options in a task, batch, run, workflow step or trigger.
+
+Workflows and triggers that were created over the network stay restricted to registered handlers. If their handler is no
+longer registered after a restart, the scheduler doesn't import it, and the task waits.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any

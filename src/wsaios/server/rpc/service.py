@@ -1,4 +1,7 @@
-"""Assemble the gRPC server: each method with the role that it needs, the interceptors, health and reflection."""
+"""Assemble the gRPC server: each method with the role that it needs, the interceptors, health and reflection.
+
+The server pings idle connections every 30 seconds, and clients can ping as often as every 5 seconds.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple

@@ -12,7 +12,7 @@ from tests.polling import until
 from tests.servers.wsaios_serve import ROOT, Served
 
 HOW_TO = (ROOT / "docs" / "how-to" / "serve-your-own-models.md").read_text(encoding="utf-8")
-TWO_SERVERS, ONE_NAME, _, TWO_NAMES, WEIGHTS = re.findall(r"```toml\n(.*?)```", HOW_TO, re.DOTALL)
+ONE_NAME, TWO_SERVERS, _, TWO_NAMES, WEIGHTS = re.findall(r"```toml\n(.*?)```", HOW_TO, re.DOTALL)
 
 
 @pytest.mark.slow

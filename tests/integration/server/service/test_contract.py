@@ -11,6 +11,7 @@ import pytest
 from tests.integration.server.service.helpers import APP, events, ok, problem, submit, unique, waiting_workflow
 from tests.servers.output import has_crash
 from tests.servers.wsaios_serve import ADMIN_KEY, Served
+from tools.routes_reference import FOR_TENANT_ADMINS
 
 HOOKS = Path(__file__).with_name("fuzz_hooks.py")
 ROLES = ["viewer", "submitter", "operator", "admin"]
@@ -161,6 +162,8 @@ def test_no_route_shows_or_changes_the_work_of_another_tenant(served, operations
         else:
             response = other.request(method, path, json=body)
         assert response.status_code in statuses, (method, template, response.text)
+        if operation["x-role"] == "admin" and operation["operationId"] not in FOR_TENANT_ADMINS:
+            assert response.status_code == 403, f"the reference says that {method} {template} needs a global admin"
         if response.is_success:
             assert not [each for each in (tenant, *secrets.values()) if each in response.text], template
         if "tenant" in [each["name"] for each in operation["parameters"] if each["in"] == "query"]:

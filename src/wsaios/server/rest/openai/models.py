@@ -1,4 +1,9 @@
-"""The models that a caller can name."""
+"""The models that a caller can name.
+
+A model's context window is its `context_window` setting, or else the smallest that its servers report. To avoid waking
+a hosted server, only those with an HTTP health check are asked or, without a `health` setting, those with a private IP
+address or a host name without a dot.
+"""
 
 import asyncio
 from typing import Final, Literal

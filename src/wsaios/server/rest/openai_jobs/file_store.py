@@ -1,4 +1,8 @@
-"""Files, stored as chunks in the ledger's records."""
+"""Files, stored as chunks in the ledger's records.
+
+While a server receives or validates a file, it needs room for one copy in its temporary folder. If a crash interrupts
+an upload, the partial file is deleted after about two minutes.
+"""
 
 import time
 from collections.abc import AsyncIterable, AsyncIterator, Collection
