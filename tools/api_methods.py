@@ -14,7 +14,7 @@ METHODS = {
     """,
     "Batch": "cancel id status wait",
     "BatchView": "done finished",
-    "Chat": "delete read_file send stop turns",
+    "Chat": "annotate approve delete read_file send stop turns",
     "Client": """
         as_completed cancel close delete_batch emit enqueue limit lock map pause publish replay result resume retry
         run_workflow set_quota signal signal_task stream submit submit_many update_batch update_run with_options
