@@ -1,4 +1,4 @@
-"""The budget guide's monthly quota, on a plain worker: it holds one customer's calls until the quota is raised."""
+"""The budget guide's monthly quota on a plain worker, and its cap on a task."""
 
 import re
 import subprocess
@@ -11,7 +11,7 @@ from tests.acceptance.docs.following import reader_environment
 from tests.acceptance.docs.service import serving
 from tests.acceptance.model_service import Reply, chat, model_service
 from tests.polling import until
-from wsaios import Client
+from wsaios import Client, Context, Scheduler
 
 GUIDE = blocks(DOCS / "how-to" / "set-a-budget.md")
 USAGE_THAT_COSTS_21 = {"prompt_tokens": 210_000_000, "completion_tokens": 0}
@@ -51,3 +51,22 @@ def test_a_spent_quota_holds_only_that_customer_until_it_is_raised(tmp_path):
             assert client.quota("acme").used.cost == 21
             client.set_quota("acme", cost=50)
             assert held.result(timeout_s=60) == "Yes"
+
+
+async def test_a_tasks_cap_stops_the_batch_that_it_started(tmp_path):
+    scheduler = Scheduler(f"sqlite:///{tmp_path}/work.db")
+
+    @scheduler.handler()
+    async def search(context: Context, page: int) -> int:
+        context.used(cost=1)
+        return page
+
+    @scheduler.handler()
+    async def research() -> None:
+        batch = await scheduler.submit_many("search", [{"page": page} for page in range(10)])
+        await batch.wait()
+
+    async with scheduler:
+        task = await scheduler.submit("research", max_cost=3)
+        await task.result()
+        assert (await task.status()).usage.cost == 3

@@ -1,4 +1,4 @@
-"""Follow docs/how-to/transcribe-recordings.md, and fall into the traps that it warns of."""
+"""Follow the example of recordings in docs/how-to/run-a-function-on-rows.md, and fall into its traps."""
 
 import pytest
 
@@ -8,7 +8,9 @@ from tests.acceptance.model_service import Reply, model_service
 
 pytestmark = pytest.mark.slow
 
-FUNCTION, COMMANDS = blocks(DOCS / "how-to" / "transcribe-recordings.md")
+GUIDE = blocks(DOCS / "how-to" / "run-a-function-on-rows.md")
+(FUNCTION,) = (block for block in GUIDE if block.file == "speech.py")
+(COMMANDS,) = (block for block in GUIDE if "speech:transcribe" in block.text)
 RUN = commands(COMMANDS.text)[0][0]
 
 

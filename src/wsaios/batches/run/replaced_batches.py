@@ -1,4 +1,9 @@
-"""The batches that a run replaces, and their deletion with the option `delete_earlier`."""
+"""The batches that a run replaces, and their deletion with the option `delete_earlier`.
+
+They are the finished batches with the same input path, sheet, output, result column and tenant. A batch that another
+input shares is left alone, and so are those of cross-validation and OCR. Nothing is deleted after a trial, or if a
+fallback model answered. Being killed meanwhile is safe, since the new batch has a copy of every answer that it reused.
+"""
 
 import hashlib
 from collections.abc import Callable, Iterable

@@ -1,4 +1,9 @@
-"""What ``workflow run`` does about the runs that killed commands have left, which a scheduler would continue."""
+"""What ``workflow run`` does about the runs that killed commands have left, which a scheduler would continue.
+
+A new command pauses a killed run of the same workflow and tenant if the definition has changed, or if it starts a new
+run with the same input. With another input, it does so if both have the same --out or, when one has none, if a list in
+their inputs has an element in common. It only lists the other runs, and pauses nothing through a service's URL.
+"""
 
 from typing import Self
 

@@ -2,6 +2,10 @@
 
 The clients covered are openai, anthropic, httpx, requests, aiohttp, urllib, botocore and google-genai, and any other
 whose exceptions have the attributes `status_code`, `headers` and `body`.
+
+Less is known about a handler's own calls than about a model's. Status 500 is an outage only from the openai or
+anthropic client, and so is 404 an account error, unless it says that the model doesn't exist. The exceptions of aiohttp
+and urllib have no body, so their 429 for an account without credit counts as a rate limit.
 """
 
 import re

@@ -1,4 +1,9 @@
-"""Check that an answer does what its request demanded, where Anthropic could not be made to enforce that."""
+"""Check that an answer does what its request demanded, where Anthropic could not be made to enforce that.
+
+That is so for a forced `tool_choice` on the newest models or with a thinking budget, and for strict tools and schemas
+beyond Anthropic's limits. It is also so for `allowed_tools`: Claude gets all tools, because their list must not change
+during a conversation.
+"""
 
 from typing import Any
 

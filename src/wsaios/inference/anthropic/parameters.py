@@ -1,4 +1,9 @@
-"""Fit the thinking, the effort and the sampling parameters of a request to the rules of its model."""
+"""Fit the thinking, the effort and the sampling parameters of a request to the rules of its model.
+
+`reasoning_effort` becomes the nearest effort that the model has, or a thinking budget on older models. ``none`` turns
+thinking off, or selects the lowest effort if the model always thinks. A budget and adaptive thinking stand in for each
+other. A sampling parameter that the model would reject is left out if it is 1, and otherwise refused.
+"""
 
 from typing import Any, Final
 

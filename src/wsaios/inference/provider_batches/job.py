@@ -1,4 +1,9 @@
-"""Take one job from its creation to the deletion of its files. Each step is committed, so any leader can go on."""
+"""Take one job from its creation to the deletion of its files. Each step is committed, so any leader can go on.
+
+If the response to a job's creation is lost, its rows are sent again only if the job doesn't appear in the provider's
+list within five minutes. At Anthropic, such a job can't be identified or cancelled until it ends. The rows that an
+expired job omits go into a new one.
+"""
 
 import asyncio
 import time

@@ -1,4 +1,12 @@
-"""Find the price of a model: the user's own, or the one that its provider has published."""
+"""Find the price of a model: the user's own, or the one that its provider has published.
+
+A command's price comes first, then the model's declaration, then ``[prices]``, and then the published price, which
+applies only on the provider's or cloud's own server. A service tier's price applies only if the response confirms that
+tier. Rows of a provider's batch count at the published batch price, or else at half the usual one.
+
+A cost that a router reports in ``usage.cost`` counts if it is higher. It is in US dollars, so with prices in another
+currency it is only shown, as ``stated_cost_usd``.
+"""
 
 from collections.abc import Sequence
 from typing import Final

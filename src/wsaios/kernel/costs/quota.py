@@ -1,4 +1,14 @@
-"""A tenant's quota on tokens and cost, which comes from the configuration, from ``set_quota`` or from both."""
+"""A tenant's quota on tokens and cost, which comes from the configuration, from ``set_quota`` or from both.
+
+A stored amount overrides that of ``"*"``. If the tenant's own table in the file sets the amount too, the file wins, and
+the scheduler warns. While no scheduler is running, the file is the one that the last scheduler had.
+
+A task can't change its own tenant's quota. That guards against mistakes, not against untrusted code: anything that can
+open the ledger can change a quota.
+
+A running gateway request reserves its estimated input and its token limit. While the rest of the quota is reserved, new
+requests wait for up to `online_wait_s`. A provider's batch leaves about a tenth of the unspent quota free for them.
+"""
 
 from datetime import datetime
 from typing import Final

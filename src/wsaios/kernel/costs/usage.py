@@ -1,6 +1,10 @@
 """Tokens and cost: what a task, a batch or a tenant has used.
 
 Costs are stored as integer billionths of the currency that the prices are in, so that sums are exact.
+
+Input tokens include the cached ones, and output tokens include reasoning. A response without token counts is estimated
+at four ASCII characters per token, ignoring attachments. A provider bills an unstreamed request even if it is cancelled
+or times out, so under a cap or quota, such a call counts at what it had reserved.
 """
 
 from collections.abc import Mapping

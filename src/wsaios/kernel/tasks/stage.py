@@ -21,6 +21,13 @@ class Stage(msgspec.Struct, frozen=True):
     ``"drop_oldest"`` cancels the oldest row that is waiting at this stage.
 
     A model may have several stages. They count as one, with the queue of the first of them.
+
+    The previous handler starts only as many rows as will fit, so `buffer` also limits its concurrency. Replaying the
+    batch doesn't bring back a dropped row. ``wsaios batch status`` shows how many rows were rejected or dropped.
+
+    A row's whole chain is one task, with one id and one result, but each handler has its own attempts, timeout, lane
+    and concurrency key. The options of `submit` apply to every stage, except that `lane` applies only to the first. A
+    stage's input is kept only until that stage succeeds, so to repeat an earlier stage, submit the row again.
     """
 
     handler: str

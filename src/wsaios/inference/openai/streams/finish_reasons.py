@@ -3,6 +3,11 @@
 A proxy that loses its upstream may still send ``[DONE]``. Such a stream has neither a finish reason nor closing token
 counts. Some servers end whole answers that way too, so the verdict depends on what the server has sent before.
 Half a tool call without a finish reason is never a whole answer, even if the proxy adds token counts of its own.
+
+Such a stream is accepted if the server has never sent a finish reason, and is otherwise retried. If the repeat is the
+same, such streams are accepted from then on, with a warning. If the server has also ended a stream with token counts,
+that takes 20 such streams in a row. The gateway can't retry a stream that has begun, so it ends it with an error. All
+this is remembered only while the model is loaded, so a cut in the first answer after a restart goes unnoticed.
 """
 
 from collections import Counter, defaultdict
