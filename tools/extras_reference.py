@@ -12,8 +12,11 @@ FOR_CONTRIBUTORS = frozenset({"quick", "test-fast", "test", "dev"})
 INTRODUCTION = """\
 # Extras
 
-Extras add optional features when you [install WSAIOS](../how-to/choose-a-provider.md), as in
-`pip install ".[documents,schema]"`.
+Extras add optional features when you [install WSAIOS](../how-to/choose-a-provider.md):
+
+```console
+$ pip install ".[documents,schema]"
+```
 
 The `all` extra installs everything in the first table. It needs recent versions of FastAPI, Celery and protobuf, so in
 an existing application, install only the extras that you use.

@@ -17,7 +17,7 @@ from typing import Any, get_args, is_typeddict
 
 import typer
 
-from tools import config_reference, monitoring_reference, routes_reference, workflow_reference
+from tools import config_reference, extras_reference, monitoring_reference, routes_reference, workflow_reference
 from tools.api_methods import METHODS
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -45,6 +45,7 @@ def main(arguments: list[str]) -> int:
     files = {
         PAGES / "api.md": api_page(),
         PAGES / "errors.md": errors_page(),
+        PAGES / "extras.md": _page([extras_reference.page()]),
         PAGES / "cli.md": cli_page(),
         PAGES / "monitoring.md": _page([monitoring_reference.page()]),
         PAGES / "routes.md": _page([routes_reference.page()]),
