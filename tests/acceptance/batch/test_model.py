@@ -1,9 +1,9 @@
-"""The handler of docs/how-to/call-a-model.md against a service that refuses half of all calls."""
+"""The handler of examples/ask_api.py against a service that refuses half of all calls."""
 
 import pytest
 
 from tests.acceptance.batch.folder import Folder
-from tests.acceptance.docs.documents import DOCS, blocks
+from tests.acceptance.docs.documents import ROOT
 from tests.acceptance.model_service import model_service
 
 ROWS = 12
@@ -12,9 +12,7 @@ ROWS = 12
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [("--rate", "100/s"), ("--running", "4")])
 def test_no_row_is_lost_at_a_rate_limit(folder: Folder, options: tuple[str, ...]) -> None:
-    for block in blocks(DOCS / "how-to" / "call-a-model.md"):
-        if block.file:
-            folder.write(block.file, block.text)
+    folder.write("ask.py", (ROOT / "examples" / "ask_api.py").read_text(encoding="utf-8"))
     folder.write("in.csv", "prompt\n" + "".join(f"row {row}\n" for row in range(1, ROWS + 1)))
     command = ["batch", "run", "in.csv", "--handler", "ask:ask", "--out", "r.jsonl", "--max-attempts", "1", *options]
     with model_service(refuses=2) as service:

@@ -1,4 +1,4 @@
-"""The models of docs/how-to/judge-and-generate-rows.md. One example is a duplicate, and one fails its check."""
+"""The models of docs/how-to/measure-accuracy.md. One example is a duplicate, and one fails its check."""
 
 import json
 

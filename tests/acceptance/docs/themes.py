@@ -1,4 +1,4 @@
-"""The model of docs/how-to/find-themes.md, which suggests two themes and then labels answers with them."""
+"""The model of docs/how-to/label-rows.md, which suggests two themes and then labels answers with them."""
 
 import json
 

@@ -1,4 +1,9 @@
-"""The option `verbatim`: flag the fields of an answer whose values do not occur in the row's own text."""
+"""The option `verbatim`: flag the fields of an answer whose values do not occur in the row's own text.
+
+A text passes if the source has the same letters and digits in the same order, also across the lines of a table's cell.
+Numbers in it must match in full, so ``12`` matches neither ``120`` nor ``12.50``. A number passes if the source has its
+value with a decimal point or comma, whatever the sign. A list passes if every item does. Nulls are never flagged.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,7 @@
-"""The ``response_format`` parameters that ask a server for a JSON Schema."""
+"""The ``response_format`` parameters that ask a server for a JSON Schema.
+
+If a server rejects the exact schema, the request falls back to ``json_object``, and then to no format.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
