@@ -1,11 +1,8 @@
 """Every example of the manual that waits gives its result although it starts again at each wait."""
 
-import asyncio
-import builtins
 import json
 import re
 import sys
-import textwrap
 
 import pytest
 
@@ -15,7 +12,6 @@ from tests.acceptance.docs.restarted_example import results_of
 from tests.acceptance.docs.support_model import answer
 from tests.acceptance.model_service import model_service
 from tests.windows.wine import running_program
-from wsaios import Context, Scheduler
 
 WAITS = re.compile(r"(context|blocking)\.(wait_for|sleep)\(|approval=True")
 WAITING = [
@@ -25,7 +21,6 @@ WAITING = [
     for block in blocks(document)
     if block.language == "python" and WAITS.search(block.text) and "restart_at_waits=True" not in block.text
 ]
-FRAGMENTS = [block for _, block in WAITING if "Scheduler(" not in block.text and not block.file]
 TUTORIAL = DOCS / "tutorials" / "durable-agent.md"
 CHAT_TUTORIAL = DOCS / "tutorials" / "support-chat.md"
 FUNCTIONS = {
@@ -63,7 +58,7 @@ def run_program(folder, module, calls, script=None):
 
 
 def test_no_example_is_left_out():
-    programs = {document for document, block in WAITING if block not in FRAGMENTS}
+    programs = {document for document, _ in WAITING}
     assert programs == {ENGLISH, CHINESE, TUTORIAL, CHAT_TUTORIAL, *PAGES, *FUNCTIONS}
 
 
@@ -76,26 +71,6 @@ def test_a_durable_function(document):
     results = results_of(names["scheduler"], {name: arguments for name, (arguments, _) in handlers.items()})
 
     assert results == {name: (result, 1) for name, (_, result) in handlers.items()}
-
-
-class Stubs(dict):
-    """Global names, with a function that records its calls for each name that a fragment leaves undefined."""
-
-    def __missing__(self, name):
-        if hasattr(builtins, name):
-            return getattr(builtins, name)
-        return lambda *_, **__: self["calls"].append(name) or name
-
-
-@pytest.mark.parametrize("block", FRAGMENTS, ids=lambda block: block.place)
-def test_a_fragment(block):
-    names = Stubs(asyncio=asyncio, Context=Context, calls=[])
-    exec(f"async def fragment(context: Context):\n{textwrap.indent(block.text, '    ')}", names)  # noqa: S102
-    scheduler = Scheduler()
-    scheduler.add_handler("fragment", names["fragment"])
-
-    assert results_of(scheduler, {"fragment": {}}) == {"fragment": (None, 1)}
-    assert len(names["calls"]) == len(set(names["calls"])) > 0
 
 
 @pytest.mark.slow

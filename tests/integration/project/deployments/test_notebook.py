@@ -90,7 +90,7 @@ def test_after_the_kernel_is_killed_map_repeats_only_the_calls_in_flight(tmp_pat
     assert "resuming batch_" in printed
     assert f"{rows} rows, {rows} succeeded" in printed
     assert f'<progress value="{rows}" max="{rows}"' in bars[-1]
-    assert "cost 0.0" in bars[-1]
+    assert "cost at least 0.0" in bars[-1], "the calls in flight at the kill may have been billed"
 
 
 @pytest.mark.slow
