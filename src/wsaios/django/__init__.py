@@ -28,6 +28,7 @@ def create_scheduler(alias: str = "default", **options: Any) -> "Scheduler":  # 
     - `task_finished` isn't sent when a task times out, is cancelled or loses its worker. The status is then ``FAILED``.
     - Results are available until the task is pruned. Inside an async task, use `aenqueue` and `aget_result`.
     - Limits and metrics know all tasks as the handlers ``django.task`` and ``django.async_task``.
+    - Values in ``*args`` have no stored name, so search for them by position, as in ``0=42``.
 
     A worker also puts a task back, for up to 15 minutes, if its arguments only fit the view's version of the function.
     Broken and expired connections are closed around each sync function, as for a request.

@@ -23,7 +23,7 @@ class Facts(NamedTuple):
         enqueued_us: When the task was accepted, in µs UTC. With ``age_from="due"``, its delay is added.
         deadline_us: Its deadline, in µs UTC.
         run_us: Recent run time of its handler, in µs; 0 if unknown.
-        cost: Fraction of its lane's capacity that it needs, 0 to 1.
+        cost: Its handler's run time relative to the longest of any handler, 0 to 1.
         depth: Length of the longest chain of tasks that it depends on.
         share: Fraction of recent slot time that its tenant used, 0 to 1.
         level: How many times it has used up its time quantum.
@@ -44,7 +44,12 @@ class Facts(NamedTuple):
 
 
 class FairShare(msgspec.Struct, frozen=True):
-    """Fair sharing between tenants: they take turns by past usage, in proportion to `weights` (default 1)."""
+    """Fair sharing between tenants: they take turns by past usage, in proportion to `weights` (default 1).
+
+    Usage is the time for which a tenant's calls have held slots. An idle tenant builds up no credit, and a restart
+    resets all usage. Across priority classes, the higher class goes first if its tenant has used less, and otherwise
+    the policy decides.
+    """
 
     weights: dict[str, float] = {}
 
@@ -120,7 +125,7 @@ class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="pol
     sort key = time accepted − score / age × age_s
 
     - U is (priority + 100) / 200.
-    - R is 1 minus the fraction of the lane's capacity that the task needs.
+    - R is 1 minus its handler's recent run time, as a fraction of the longest of any handler.
     - D is the length of its longest dependency chain, divided by `max_depth`.
     - S is 1 with no time to spare before its deadline, and 0 with `slack_s` to spare or without a deadline.
     - F is 1 minus its tenant's fraction of recent slot time.
@@ -128,9 +133,12 @@ class Multifactor(msgspec.Struct, frozen=True, tag="multifactor", tag_field="pol
     Every `age_s` seconds of waiting are worth `age` points. The sum follows Slurm's multifactor plugin, except that age
     has no maximum.
 
+    The presets ``balanced``, ``response`` and ``resource`` weight urgency, resource and depth by (0.5, 0.3, 0.2),
+    (0.6, 0.2, 0.2) and (0.3, 0.5, 0.2).
+
     Attributes:
         urgency: The weight of the priority.
-        resource: The weight of needing little of the lane.
+        resource: The weight of a short run time.
         depth: The weight of a long dependency chain.
         slack: The weight of a near deadline.
         share: The weight of belonging to a tenant that has used little.

@@ -23,11 +23,7 @@ from wsaios.monitoring.anomalies.series import Findings, Series, default_train_s
 
 
 def anomalies(options: AnomalyOptions) -> None:
-    """Run the command.
-
-    Times without a zone are in UTC. Space the points evenly, because a missing one shifts the later ones against the
-    season.
-    """
+    """Run the command."""
     with reporting_errors(as_json=options.as_json):
         config = _config(options)
         per_series = []

@@ -28,13 +28,7 @@ _MAX_LOAD: Final = 100_000
 
 
 def loadtest(options: LoadTestOptions) -> None:
-    """Run the command.
-
-    Latency covers successful requests, and is measured from when each one was due to be sent. With --rate, a server
-    that falls behind gets a new connection for every request, unless you set --connections. If the generator runs out
-    of file descriptors or sends over 1% of the requests 100 ms late, it warns you and sets kept_up to false. The
-    figures then understate what your server can do, so run the generator on another machine, or run several at once.
-    """
+    """Run the command."""
     with reporting_errors(as_json=options.as_json):
         test = _test(options)
         if not os.environ.get(options.key_env, "").strip():

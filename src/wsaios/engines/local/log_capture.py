@@ -13,6 +13,7 @@ def capture_records() -> None:
 
     This wraps `Logger.callHandlers`. A handler on the root logger would turn off `basicConfig` and the default output
     of warnings, and `dictConfig` would remove it. A record factory would see records before the filters redact them.
+    If another library replaces that method without calling the original, tasks' logs stay empty.
     """
     call_handlers = logging.Logger.callHandlers
 

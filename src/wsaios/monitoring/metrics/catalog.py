@@ -106,7 +106,7 @@ METRICS: Final = {
     ),
     "wsaios_estimated_calls_total": Description(("handler",), "Calls whose tokens were estimated."),
     "wsaios_cost_total": Description(("handler",), "Cost, in the currency of your prices."),
-    "wsaios_workers": Description(("lane", "state"), "Remote workers."),
+    "wsaios_workers": Description(("lane", "state"), "Remote workers, and the workers of an application."),
     "wsaios_desired_replicas": Description(("lane",), "Remote workers that a lane which scales should have."),
     "wsaios_leader": Description(
         (),
