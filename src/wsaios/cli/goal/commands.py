@@ -40,6 +40,9 @@ def _update(given: UpdateOptions) -> None:
 def _feedback(given: FeedbackOptions) -> None:
     """Report scores for a goal's cycles from a table.
 
+    A score is a number, TRUE (1), FALSE (0) or a percentage such as 3.2% (0.032). Empty cells are skipped, and so are
+    columns that the metric doesn't read.
+
     If some rows are rejected, the rest are still recorded and the command exits with 1.
     """
     from wsaios.cli.goal.feedback import send_table

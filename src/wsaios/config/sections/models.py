@@ -93,7 +93,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         backend: ``openai``, ``anthropic``, ``system-one``, ``transformers``, or ``MODULE:CLASS``.
         model: The name that the server or the Hugging Face Hub knows it by, or its folder. By default the table's name.
         api: The kind of request. For a server the default is ``embeddings`` if `model` contains "embed", and otherwise
-            ``chat``. For a local model it follows from the model's files.
+            ``chat``. For a local model it follows from the model's files. With ``rerank``, the model only answers
+            reranking requests, which can also come from a batch file.
         base_url: The server's URL. By default ``OPENAI_BASE_URL``, ``ANTHROPIC_BASE_URL`` or ``SYSTEM_ONE_BASE_URL``,
             or else the provider's own.
         api_key_env: The environment variable with the key. By default ``OPENAI_API_KEY``, ``ANTHROPIC_API_KEY`` or
@@ -123,7 +124,8 @@ class ModelConfig(msgspec.Struct, frozen=True, kw_only=True):
         cache: Whether to answer identical requests from the ledger.
         cache_ttl_s: How long the cache keeps an answer.
         online_reserved: How many of the `running` calls a service keeps free for gateway requests. By default an
-            eighth for a model on a server, and at least one if `running` is 4 or more.
+            eighth for a model on a server, and at least one if `running` is 4 or more. It only holds back this model's
+            work, even if another model shares its server.
         online_wait_s: How long a gateway request may wait to start.
         health: The active health check of the endpoints; by default HTTP if there are several, and otherwise none.
         api_key_header: The header that carries the key.

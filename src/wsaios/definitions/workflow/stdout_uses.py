@@ -1,4 +1,9 @@
-"""Find where a definition uses the output of its commands."""
+"""Find where a definition uses the output of its commands.
+
+A long output is passed on whole only to a template that is exactly ``${steps.ID.result.stdout}``. After a command with
+`foreach`, ``${steps.ID.result[index].stdout}`` counts too, and so does ``${item.stdout}`` over that step's results. The
+elements share 16 MiB equally, or may have 32 MiB together if a cut output would fail the run.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
