@@ -1,4 +1,8 @@
-"""A limit on the memory of the loaded models on each device, kept by unloading the least recently used."""
+"""A limit on the memory of the loaded models on each device, kept by unloading the least recently used.
+
+Idle instances go first, and then busy ones as their calls finish. Built-in models don't count, and neither does a
+user's class without `memory_mib`. A model fails to load if its `pool_size` instances don't fit together.
+"""
 
 import asyncio
 from collections.abc import Sequence

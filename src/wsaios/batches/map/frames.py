@@ -1,4 +1,8 @@
-"""The inputs of `map` that are in memory. Each gives its rows, and returns a copy of itself with more columns."""
+"""The inputs of `map` that are in memory. Each gives its rows, and returns a copy of itself with more columns.
+
+Named index levels serve as columns, and column labels become text. A pandas column with gaps and only whole numbers is
+sent as integers, because it is the empty cell that has turned its 5 into 5.0.
+"""
 
 import sys
 from abc import ABC, abstractmethod

@@ -1,4 +1,8 @@
-"""Lay the rows of a batch out as the columns that `map` adds."""
+"""Lay the rows of a batch out as the columns that `map` adds.
+
+`truncated`, `thinking` and `prompt_warning` exist only if some row has a value. To concatenate tables that differ in
+them, pass ``how="diagonal"`` in Polars, or ``promote_options="default"`` in Arrow.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final

@@ -5,6 +5,9 @@ stricter class must not make anyone pay for an answer again.
 
 Pydantic has no way to validate without a class's validators. So the types are checked, and the defaults found, with a
 copy of the class's core schema that lacks them. Pydantic documents that schema under `pydantic_core.core_schema`.
+
+Skipping the validators also skips the check of any field that they might convert. In a dataclass, a `TypedDict` or a
+`Struct`, fields of the types `datetime` and `time` aren't checked.
 """
 
 from functools import partial

@@ -1,4 +1,7 @@
-"""Find the fields of a function's results, which have no schema."""
+"""Find the fields of a function's results, which have no schema.
+
+With `fields_only`, the whole result still stays if the columns don't hold all of it, as when a row returns a list.
+"""
 
 from typing import Final
 

@@ -1,4 +1,7 @@
-"""Report the rows in which a null stands for a field that the model left out, so that it is not taken for an answer."""
+"""Report the rows in which a null stands for a field that the model left out, so that it is not taken for an answer.
+
+The summary's JSON has their number as `omitted_fields`.
+"""
 
 from collections.abc import Iterator
 from typing import Final

@@ -1,4 +1,8 @@
-"""What a batch with the option `split` stores, so that its parts can be joined from the ledger alone."""
+"""What a batch with the option `split` stores, so that its parts can be joined from the ledger alone.
+
+Samples, grades and exports have whole rows. Parts, with ids such as ``a.pdf#3``, show in a batch's status and errors,
+in the dashboard, and in a viewer's download.
+"""
 
 from collections.abc import Mapping
 from typing import Final

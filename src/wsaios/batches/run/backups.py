@@ -1,4 +1,7 @@
-"""Keep a copy of an output file that is about to be replaced, and that holds what no batch can write again."""
+"""Keep a copy of an output file that is about to be replaced, and that holds what no batch can write again.
+
+Backups are never deleted, and a user's edits aren't merged into the new results.
+"""
 
 import filecmp
 import os

@@ -3,6 +3,9 @@
 They are the finished batches with the same input path, sheet, output, result column and tenant. A batch that another
 input shares is left alone, and so are those of cross-validation and OCR. Nothing is deleted after a trial, or if a
 fallback model answered. Being killed meanwhile is safe, since the new batch has a copy of every answer that it reused.
+
+Unfinished batches stay too, until they are cancelled. The JSON of a dry run has `delete_earlier`, which maps each batch
+to its number of answers, or is null if the ledger can't be read.
 """
 
 import hashlib

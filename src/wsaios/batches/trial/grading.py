@@ -1,4 +1,8 @@
-"""Decide whether an answer, or one of its fields, is the expected one."""
+"""Decide whether an answer, or one of its fields, is the expected one.
+
+A list in a cell may be written as ``a; b`` in any order. As a JSON list it must have the answer's order, unless it is a
+list of labels or comes from `fields`. If a cell isn't a valid label, number or date, any answer counts as wrong.
+"""
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple

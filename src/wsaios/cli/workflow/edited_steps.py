@@ -1,4 +1,8 @@
-"""What a command says about the code that its steps run, and about Python steps that have been edited."""
+"""What a command says about the code that its steps run, and about Python steps that have been edited.
+
+Only the files that define the steps' functions are watched. Edits aren't tracked for child workflows, or for runs that
+a program or a trigger has started.
+"""
 
 import asyncio
 from collections import defaultdict

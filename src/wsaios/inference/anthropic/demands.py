@@ -3,6 +3,9 @@
 That is so for a forced `tool_choice` on the newest models or with a thinking budget, and for strict tools and schemas
 beyond Anthropic's limits. It is also so for `allowed_tools`: Claude gets all tools, because their list must not change
 during a conversation.
+
+Checking a schema needs the extra ``schema``. Without it, strict tools beyond the limits are refused, and other answers
+are returned unchecked, with a warning.
 """
 
 from typing import Any

@@ -2,6 +2,8 @@
 
 To place a marker, a message may be divided into two text blocks. That never happens in a gateway request or in a
 request with tools, because the next request of that conversation must have the same blocks.
+
+Anthropic accepts four markers, so if a request has more, the earliest in its messages are left out.
 """
 
 from collections.abc import Iterable, Iterator

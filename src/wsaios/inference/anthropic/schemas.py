@@ -1,4 +1,8 @@
-"""Reduce a JSON Schema to the part that Anthropic can enforce while it generates."""
+"""Reduce a JSON Schema to the part that Anthropic can enforce while it generates.
+
+An object may then have only the keys that it lists, and limits such as ``maxLength`` move into the descriptions. A
+schema that allows other keys is sent as an instruction in words.
+"""
 
 import json
 from collections.abc import Iterator

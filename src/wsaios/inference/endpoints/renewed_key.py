@@ -1,4 +1,9 @@
-"""A key that expires, and is therefore taken again from its file, its command or its function."""
+"""A key that expires, and is therefore taken again from its file, its command or its function.
+
+A command has 60 seconds to finish, and its output is never logged. After status 401 or 403, the request is sent once
+more if the key has changed. If the old key used to work and there is no new one yet, a batch waits as in an outage. How
+a key is supplied doesn't affect reuse.
+"""
 
 import asyncio
 import inspect

@@ -1,4 +1,7 @@
-"""Put the labels or the schema before a row's text, where a provider's prompt cache can find them."""
+"""Put the labels or the schema before a row's text, where a provider's prompt cache can find them.
+
+In a conversation, they go into the first user message, and the last message refers to them.
+"""
 
 from typing import Any, Final
 

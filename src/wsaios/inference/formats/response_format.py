@@ -1,6 +1,9 @@
 """The ``response_format`` parameters that ask a server for a JSON Schema.
 
 If a server rejects the exact schema, the request falls back to ``json_object``, and then to no format.
+
+An enforced label looks like ``{"label": "positive"}``, and takes about 20 tokens. Under a lower token limit, the model
+is asked for the bare label, which OpenAI can't enforce.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,6 +1,8 @@
 """The days on which providers shut models down.
 
 Sources: the openai package and Pydantic AI's deprecations, and for the clouds the dates in LiteLLM's list of models.
+
+Azure and Vertex have their own dates here, but Bedrock doesn't.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,9 @@
-"""Constrain decoding to labels or to a JSON Schema, with llguidance."""
+"""Constrain decoding to labels or to a JSON Schema, with llguidance.
+
+Log probabilities are measured before the constraint, so forcing an answer doesn't make a cheap model look more
+confident. If llguidance is missing, or doesn't support the schema or the tokenizer, such as T5's, the model is asked to
+correct its answer instead.
+"""
 
 import json
 from collections.abc import Collection

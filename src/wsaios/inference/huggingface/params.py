@@ -1,4 +1,11 @@
-"""The OpenAI request parameters that local models accept."""
+"""The OpenAI request parameters that local models accept.
+
+Sampling defaults come from the model's ``generation_config.json``, and without any the likeliest token is taken. A
+`seed` makes sampling repeatable, but rounding still depends on which rows run together. Log probabilities are those
+before sampling, and `response_format` is only added to the prompt. With `truncate`, a classifier or an encoder-decoder
+model reads only the start of a prompt that is too long. With `dimensions`, an embedding model keeps that many numbers
+of each vector, and rescales it.
+"""
 
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal

@@ -1,4 +1,8 @@
-"""Turn a conversation into the text that a local model reads."""
+"""Turn a conversation into the text that a local model reads.
+
+The role ``developer`` counts as ``system``. A model without a chat template gets the messages as plain text to
+continue, and so does one with ``api = "completions"``.
+"""
 
 import json
 from typing import Any

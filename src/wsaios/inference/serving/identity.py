@@ -2,6 +2,8 @@
 
 A model's settings are part of the batch key. A handler's source and a server's address are not, so that a batch can
 resume after a bug fix or a move; they are stored as revisions, and compared when the batch is found again.
+
+A local model's weights are compared in the same way. Its `options` count as settings.
 """
 
 import hashlib

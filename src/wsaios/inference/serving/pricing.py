@@ -6,6 +6,10 @@ tier. Rows of a provider's batch count at the published batch price, or else at 
 
 A cost that a router reports in ``usage.cost`` counts if it is higher. It is in US dollars, so with prices in another
 currency it is only shown, as ``stated_cost_usd``.
+
+Published prices are in US dollars too, so your own need ``currency = "USD"`` to be combined with them. A model whose
+endpoints have different published prices needs a price of its own. Only the scheduler needs prices, even if the calls
+run on remote workers.
 """
 
 from collections.abc import Sequence

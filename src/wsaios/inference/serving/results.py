@@ -1,4 +1,8 @@
-"""Decide what becomes of a model's answer: a result, a failure, or another attempt. This holds for every backend."""
+"""Decide what becomes of a model's answer: a result, a failure, or another attempt. This holds for every backend.
+
+An empty answer counts as an outage if it used no tokens and wasn't marked as refused or filtered. An answer that ended
+for an unknown reason is kept and marked as truncated, but isn't cached.
+"""
 
 from collections.abc import Callable
 from typing import Any, Final

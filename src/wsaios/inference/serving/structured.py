@@ -1,4 +1,9 @@
-"""Turn a model's texts into JSON that fits a schema, asking again when it does not."""
+"""Turn a model's texts into JSON that fits a schema, asking again when it does not.
+
+The JSON may be inside a code fence or surrounded by text. Of several values, the last valid one wins, because models
+sometimes correct themselves. Strings must match their ``format``, and an object that isn't empty needs at least one key
+that the schema describes.
+"""
 
 import asyncio
 from collections.abc import Container, Sequence

@@ -135,7 +135,8 @@ class Stop(msgspec.Struct, frozen=True):
     Attributes:
         reason: ``outage``, ``account``, ``refused``, ``unusable``, ``attachment``, ``cap``, ``uncounted``, ``reuse``,
             ``failing``, ``provider_batch``, ``not_online``, ``not_found``, ``cheap_model``, ``interrupted`` or
-            ``cap_above``, which is the cap of work that started the batch.
+            ``cap_above``, which is the cap of work that started the batch. ``uncounted`` means that a cap can't be
+            enforced because the rows report no usage. It and ``cap`` always pause the batch.
         message: The provider's last error, or the cap that was reached.
     """
 

@@ -1,7 +1,8 @@
 """A tenant's quota on tokens and cost, which comes from the configuration, from ``set_quota`` or from both.
 
-A stored amount overrides that of ``"*"``. If the tenant's own table in the file sets the amount too, the file wins, and
-the scheduler warns. While no scheduler is running, the file is the one that the last scheduler had.
+A stored amount overrides that of ``"*"``. An amount that the tenant's own table in the file sets can't be stored. If
+it is added to the file later, the file wins, and the scheduler warns. While no scheduler is running, the file is the
+one that the last scheduler had.
 
 A task can't change its own tenant's quota. That guards against mistakes, not against untrusted code: anything that can
 open the ledger can change a quota.

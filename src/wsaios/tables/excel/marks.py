@@ -1,4 +1,7 @@
-"""Read what openpyxl's streaming reader omits from a sheet: merged cells, hidden rows and formulas without results."""
+"""Read what openpyxl's streaming reader omits from a sheet: merged cells, hidden rows and formulas without results.
+
+A row fails without a call if a column that it uses has such a formula.
+"""
 
 import posixpath
 import re

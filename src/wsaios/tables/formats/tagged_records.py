@@ -1,4 +1,7 @@
-"""Read text in which each line starts with the tag of a field, as PubMed and reference managers export it."""
+"""Read text in which each line starts with the tag of a field, as PubMed and reference managers export it.
+
+The values of a repeated tag are joined by semicolons.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence

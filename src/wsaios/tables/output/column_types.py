@@ -1,4 +1,8 @@
-"""Give a column the type that the schema declares, so that it is the same whichever rows a table has."""
+"""Give a column the type that the schema declares, so that it is the same whichever rows a table has.
+
+A time with a date stays ISO 8601 text, so that it keeps its zone. A vector's integers stay integers if float32 can't
+hold them.
+"""
 
 import struct
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,7 @@
-"""Choose the format of a result file by its extension."""
+"""Choose the format of a result file by its extension.
+
+``.json``, ``.tsv`` and other spreadsheet formats are refused. Any other name gets JSON Lines.
+"""
 
 from collections.abc import Callable
 from pathlib import Path

@@ -1,4 +1,8 @@
-"""Register the handlers and models of a plan, and refuse the settings that cannot apply to them."""
+"""Register the handlers and models of a plan, and refuse the settings that cannot apply to them.
+
+In a pipeline, `running`, `rate` and `learn` apply only to the first stage. If that is a function, the first two also
+limit its calls to each model, but `running` never raises the model's own.
+"""
 
 from collections.abc import Iterable
 from pathlib import Path

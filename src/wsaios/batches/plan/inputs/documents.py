@@ -1,4 +1,8 @@
-"""Decide how a batch uses a folder of documents: which are sent as text, and which as files."""
+"""Decide how a batch uses a folder of documents: which are sent as text, and which as files.
+
+The text of a document that isn't attached is appended to the prompt if the prompt doesn't use it. With `attach_scans`,
+a mostly readable PDF is still sent as text if it is too large to attach.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path

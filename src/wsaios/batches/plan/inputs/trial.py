@@ -1,4 +1,8 @@
-"""Apply the options `sample`, `expect` and `expect_file` to the input of a batch."""
+"""Apply the options `sample`, `expect` and `expect_file` to the input of a batch.
+
+With `limit`, the sample is drawn from the first rows. A full run with a cheap model reuses the main model's answers for
+the sampled rows, so grading the cheap model takes expected answers for other rows.
+"""
 
 from array import array
 from collections.abc import Iterable, Iterator

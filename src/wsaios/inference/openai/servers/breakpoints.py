@@ -1,4 +1,9 @@
-"""Mark the shared start of a chat request for models that cache only up to a marker: newer GPTs, and Claude."""
+"""Mark the shared start of a chat request for models that cache only up to a marker: newer GPTs, and Claude.
+
+The second request with a shared start writes it to the cache, and later ones wait up to 5 seconds for that. Text that
+no earlier request had is never written, so rows that share nothing pay the plain price. A request is left as it is if
+it has ``prompt_cache_options``, ``cache_control``, a breakpoint of its own or the result of a tool.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final

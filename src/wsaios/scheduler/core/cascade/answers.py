@@ -6,6 +6,8 @@ cascade collects *spellings*: the expensive model's short answers, by their trim
 
 If the spelling of a kept answer is not known yet, its row waits until the expensive model has answered its own rows.
 One of those may have the same answer.
+
+With a schema, answers are compared as JSON. A row on which only the expensive model fails counts as an agreement.
 """
 
 from math import fsum, isfinite

@@ -1,6 +1,9 @@
 """Decide when a batch with `finish_within_s` must stop waiting for its provider's batch API.
 
 Its remaining rows are then sent as direct calls, at the full price. The stored fields call that *online*.
+
+The deadline can still be missed if the provider doesn't confirm the cancellation, or rejects direct calls. A Gemini job
+is cancelled early enough to send all its rows directly, since it may return none of them.
 """
 
 from math import ceil

@@ -3,6 +3,8 @@
 These rows run in a special lane, the provider lane, which groups them into *jobs*: one job is one batch at the
 provider. Their attempts take no slot, and keep running when the scheduler restarts. A job's `settled` counts the rows
 whose outcomes are committed, and its `done` those that the provider says it has finished.
+
+Rate limits and timeouts don't apply to them. A later stage whose model has no batch API is called directly.
 """
 
 from collections.abc import Callable, Iterable, Sequence

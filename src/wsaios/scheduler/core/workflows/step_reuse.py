@@ -2,6 +2,15 @@
 
 Only the rows of batches are in the index of answers. A model step therefore runs as a batch if it may reuse answers, or
 if a later ``workflow run`` command may reuse its answers.
+
+With ``reuse: true``, a step takes any answer that the tenant's batches have. If `reuse` is unset, only a run from the
+command line reuses answers: those of earlier runs that did not succeed, or of the last 100 runs if the step's list
+comes from an input file, directly or through other steps. A step that only feeds the `foreach` of a child workflow
+needs ``reuse: true`` to keep its answer after a failure.
+
+Unless the step sets batch options, its rows still fail and retry like single tasks. In a command's run, a `foreach`
+step stays as single tasks if it has an order key, or both `max_parallel` and a concurrency key, or if a service's
+quotas apply. It then reuses nothing, unless it has ``reuse: true``.
 """
 
 from itertools import islice

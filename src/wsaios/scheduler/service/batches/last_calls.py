@@ -1,6 +1,10 @@
 """Find the last model calls of a batch's failed rows, and discard them, so that a replay asks again.
 
 A row's *last* calls are those that no step has followed. No stored step can depend on their answers.
+
+After ``asyncio.gather`` or `call_many`, these are all the calls that ran together. The new requests skip earlier
+batches and the cache. A new batch does reuse rejected answers, because an edit of the function may have made them
+usable.
 """
 
 from collections.abc import AsyncGenerator

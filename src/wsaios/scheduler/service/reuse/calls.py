@@ -6,6 +6,10 @@ only numbered, rows would swap answers, and every call that builds on one of tho
 So each call has a second entry, the *bound* one, whose digest also covers its row. A request that an earlier batch has
 made several times is looked up by that entry. Any other is looked up by the request alone, so that it is still found
 after the row has changed.
+
+Neither the name of a call's step nor its ``prompt_cache_key`` matters, since agent frameworks make those up in each
+run. A request is always new if it has an id that we supplied because the server gave none. A `call_many` with `reuse`,
+`provider_batch` or `cheap_model` behaves like a batch of its own, and subtasks from `submit` aren't looked up.
 """
 
 from collections import defaultdict

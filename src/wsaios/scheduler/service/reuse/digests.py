@@ -1,6 +1,10 @@
 """The digest by which the index of answers knows a request, and the rule for its token limit.
 
 Ledgers store these digests. If one changes, its answer is paid for again.
+
+It doesn't matter whether the row, the batch or a declared model sets the system text, a parameter or the schema, with
+two exceptions. A field in the body of an OpenAI batch line doesn't match the same setting of a model. And a cheap model
+gets the batch's parameters but not the main model's, so moving one changes its requests.
 """
 
 import json

@@ -8,6 +8,8 @@ each present endpoint alone, and of every set of endpoints that has included one
 
 A name such as ``anthropic:NAME`` can be read with or without its prefix. The *other reading* is the same model on the
 same servers, so its answers always count.
+
+An endpoint's answer is reused while its weight is above 0. If it answered as a failover, it only has to be listed.
 """
 
 from collections.abc import Mapping

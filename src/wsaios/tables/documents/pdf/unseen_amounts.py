@@ -1,4 +1,7 @@
-"""Find the amounts in a page's text that a viewer does not show, with a picture of the page from pdfium."""
+"""Find the amounts in a page's text that a viewer does not show, with a picture of the page from pdfium.
+
+This can't find amounts that are clipped, in a hidden layer or in a scan's text layer.
+"""
 
 import ctypes
 import re

@@ -2,6 +2,9 @@
 
 Rows fail *alike* if their failures have the same *signature*, such as the same HTTP status; see `_signature_of`. The
 failures of one model in one batch form a *series*, which goes through the phases of `_Phase`.
+
+No probe is sent with `keep_going`, a provider's batch API or at-most-once delivery. If another stage follows the model,
+the batch must store its input's columns, since the row's request is otherwise gone.
 """
 
 from collections import Counter, deque

@@ -1,4 +1,9 @@
-"""Caps on tokens and cost, checked at dispatch: a batch's own, its tenant's quota, and those of the work above."""
+"""Caps on tokens and cost, checked at dispatch: a batch's own, its tenant's quota, and those of the work above.
+
+Each running call reserves what its handler's calls use on average, and a longer prompt reserves more by its own length.
+Attachments count at the average, and reused answers reserve nothing. A call of a model without a price fails before it
+is sent, unless the model is on the ``transformers`` backend.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
