@@ -14,17 +14,18 @@ from typing import Final
 
 from benchmarks.harness.processes import BenchmarkFailed, Job, run_in_subprocess
 from benchmarks.harness.servers import Servers
+from benchmarks.harness.targets import at_most
 from benchmarks.measures.finished_tasks import CHAT, CHAT_BESIDE_SCAN
 
 LEDGERS: Final = ("sqlite", "postgres")
 TIMEOUT_S: Final = 3_600.0
 TARGETS: Final = (
-    ("GET /tasks?state=failed", "GET /tasks", 3.0),
-    ("the query of task list --since 1h", "the query of task list", 3.0),
-    ("wsaios task list --since 1h", "wsaios task list", 3.0),
-    (CHAT_BESIDE_SCAN, CHAT, 2.0),
+    ("GET /tasks?state=failed", "GET /tasks", at_most(3)),
+    ("the query of task list --since 1h", "the query of task list", at_most(3)),
+    ("wsaios task list --since 1h", "wsaios task list", at_most(3)),
+    (CHAT_BESIDE_SCAN, CHAT, at_most(2)),
 )
-"""A figure, the one that it is compared with, and the largest allowed ratio.
+"""A figure, the one that it is compared with, and the target for their ratio.
 
 A command spends most of its time starting, so its query must meet the target too.
 """
@@ -46,10 +47,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"\n{f'median ms on {ledger}, by finished tasks':<72}" + "".join(f"{size:>12,}" for size in by_size))
         for name in largest:
             print(f"{name:<72}" + "".join(f"{times_ms[name]:>12,.1f}" for times_ms in by_size.values()))
-        for name, base, most in TARGETS:
+        for name, base, target in TARGETS:
             ratio = largest[name] / largest[base]
-            missed |= ratio > most
-            print(f"{name}: {ratio:.2f} × {base}; the target is {most:g} ×{', MISSED' if ratio > most else ''}")
+            missed |= not target.is_met(ratio)
+            print(f"{name}: {ratio:.2f} × {base}; {target.verdict(ratio)}")
     return int(missed)
 
 

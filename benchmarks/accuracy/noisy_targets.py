@@ -9,6 +9,7 @@ from random import Random
 from statistics import fmean, median
 from typing import Final, NamedTuple
 
+from benchmarks.harness.targets import at_most, show
 from benchmarks.measures.real_scores import WEEKDAYS, SeededGoal
 
 
@@ -92,6 +93,10 @@ def main(goals: int = 100) -> None:
         stops = [cycle for seed in range(goals) if (cycle := cycles_to_stop(case, seed))]
         when = f", in cycle {median(stops):.0f} (median) and {max(stops)} at the latest" if stops else ""
         print(f"{name}, target {case.target}: {len(stops)} of {goals} stop{when}")
+        if name in UNREACHABLE:
+            show("  percent that stop", 100 * len(stops) / goals, at_most(5))
+        elif stops:
+            show("  median cycle", median(stops), at_most(150))
     for name, dip, subtracts in (
         ("no weekly pattern", 0.0, False),
         ("lower at weekends", WEEKEND_DIP, False),

@@ -19,7 +19,9 @@ from benchmarks.catalogue.database_measures import LAST_RELEASE
 from benchmarks.harness.cpu_time import descendants_cpu_s
 from benchmarks.harness.processes import BenchmarkFailed
 from benchmarks.harness.sources import launcher_of
+from benchmarks.harness.targets import at_most
 
+_TARGETS: Final = {"csv": at_most(3.7), "parquet": at_most(5)}
 _FORMATS: Final = ("csv", "parquet")
 _WORDS: Final = ("parcel", "late", "refund", "broken", "thanks", "invoice", "login", "password", "café", "größe")
 _FUNCTION: Final = "async def size(text: str) -> int:\n    return len(text)\n"
@@ -90,7 +92,9 @@ def main(arguments: Sequence[str] | None = None) -> None:
     for file_format in _FORMATS:
         for version, ratios in measure(table, file_format, (".", options.earlier), options.rounds).items():
             spread = f"{min(ratios):.1f} to {max(ratios):.1f}"
-            print(f"{file_format}, {version} ÷ pandas: {statistics.median(ratios):.1f} ({spread})", flush=True)
+            ratio = statistics.median(ratios)
+            verdict = _TARGETS[file_format].verdict(ratio)
+            print(f"{file_format}, {version} ÷ pandas: {ratio:.1f} ({spread}); {verdict}", flush=True)
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from benchmarks.accuracy.learned_cascade import read_rows
-from benchmarks.batches.reruns import show
+from benchmarks.harness.targets import at_most, show_ratio
 from wsaios.inference.weights import MINILM
 
 _EXAMPLES_PER_LABEL: Final = 5
@@ -82,12 +82,12 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name, ThreadPoolExecutor() as pool:
         folder = Path(name)
         write_tables(options.data, folder, options.rows)
-        for round_name in ("first", "second"):
+        for round_name, target in (("first", at_most(1.3)), ("second", at_most(0.2))):
             runs = [pool.submit(label, folder, options.model, round_name, cache=cache) for cache in (True, False)]
             (cached_s, cached_labels), (plain_s, plain_labels) = (run.result() for run in runs)
             if cached_labels != plain_labels:
                 raise AssertionError(f"the cache has changed labels of the {round_name} round")
-            show(f"the {round_name} round, with the cache ÷ without", cached_s, plain_s)
+            show_ratio(f"CPU seconds of the {round_name} round, with the cache ÷ without", cached_s, plain_s, target)
         sizes_mb = [(folder / f"{side}.db").stat().st_size / 1e6 for side in ("cached", "plain")]
         print("the ledger, with the cache and without: {:.1f} MB and {:.1f} MB".format(*sizes_mb))
 

@@ -1,6 +1,6 @@
 """The CPU time and peak memory of ``batch run`` on a folder of 100,000 small documents, relative to 10,000.
 
-The targets are 12 and 1.5. Run it with ``python -m benchmarks.batches.many_documents [DOCUMENTS]``.
+Run it with ``python -m benchmarks.batches.many_documents [DOCUMENTS]``.
 """
 
 import os
@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 from benchmarks.harness.chat_server import chat_server
+from benchmarks.harness.targets import at_most, show_ratio
 
 
 def usage_of(documents: int, url: str) -> tuple[float, int]:
@@ -31,9 +32,9 @@ def main(documents: int = 100_000) -> None:
     """Print both measurements and their ratios."""
     with chat_server(0) as url:
         (few_s, few_size), (many_s, many_size) = usage_of(documents // 10, url), usage_of(documents, url)
-    counts = f"{documents:,} documents / {documents // 10:,}"
-    print(f"CPU seconds, {counts}: {many_s:.1f} / {few_s:.1f} = {many_s / few_s:.2f}")
-    print(f"peak memory, {counts}: {many_size:,} / {few_size:,} = {many_size / few_size:.2f}")
+    counts = f"{documents:,} documents ÷ {documents // 10:,}"
+    show_ratio(f"CPU seconds, {counts}", many_s, few_s, at_most(12))
+    show_ratio(f"peak memory, {counts}", many_size, few_size, at_most(1.5))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The peak memory of ``batch run --attach`` with 1,000 photos of 2 MB, relative to that with 100. The target is 1.25.
+"""The peak memory of ``batch run --attach`` with 1,000 photos of 2 MB, relative to that with 100.
 
 Run it with ``python -m benchmarks.batches.photo_memory [PHOTOS]``. It needs about three times the photos' size on disk.
 """
@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from benchmarks.harness.chat_server import chat_server
+from benchmarks.harness.targets import at_most, show_ratio
 
 _PHOTO_BYTES: Final = 2_000_000
 
@@ -36,7 +37,7 @@ def main(photos: int = 1000) -> None:
     """Print both peaks and their ratio."""
     with chat_server(20) as url:
         few, many = peak_memory(photos // 10, url), peak_memory(photos, url)
-    print(f"peak memory, {photos:,} photos / {photos // 10:,}: {many:,} / {few:,} = {many / few:.2f}")
+    show_ratio(f"peak memory, {photos:,} photos ÷ {photos // 10:,}", many, few, at_most(1.25))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import xlsxwriter
 
 from benchmarks.harness.chat_server import chat_server
+from benchmarks.harness.targets import at_most, show_ratio
 
 _PYPDF = """
 import pathlib, sys, pypdf
@@ -50,9 +51,11 @@ def measure_pdfs(folder: str, run: list[str], pdfs: str) -> None:
     library = timed(folder, "-c", _PYPDF, pdfs)
     first = timed(folder, *run, pdfs, "--out", "first.jsonl")
     repeat = timed(folder, *run, pdfs, "--out", "repeat.jsonl")
-    _report("CPU, repeat / first run", repeat.cpu_s - start_up.cpu_s, first.cpu_s - start_up.cpu_s)
-    _report("CPU, first run / pypdf", first.cpu_s - start_up.cpu_s, library.cpu_s)
-    _report("wall, first run / pypdf", first.wall_s - start_up.wall_s, library.wall_s)
+    show_ratio(
+        "CPU seconds, repeat ÷ first run", repeat.cpu_s - start_up.cpu_s, first.cpu_s - start_up.cpu_s, at_most(0.1)
+    )
+    show_ratio("CPU seconds, first run ÷ pypdf", first.cpu_s - start_up.cpu_s, library.cpu_s)
+    show_ratio("wall seconds, first run ÷ pypdf", first.wall_s - start_up.wall_s, library.wall_s, at_most(1))
 
 
 def measure_workbook(folder: str, run: list[str]) -> None:
@@ -68,11 +71,9 @@ def measure_workbook(folder: str, run: list[str]) -> None:
                 sheet.write_row(row, 0, [f"Order {row} is late", "north", "open", *range(row, row + 9)])
         own_s.append(timed(folder, *run, name, "--sample", "5", "--keep-columns", "--out", f"out-{name}").cpu_s)
         library_s.append(timed(folder, "-c", _OPENPYXL, name).cpu_s)
-    _report("CPU, sample of a workbook / openpyxl", own_s[1] - own_s[0], library_s[1] - library_s[0])
-
-
-def _report(label: str, own_s: float, baseline_s: float) -> None:
-    print(f"{label}: {own_s:.1f} s / {baseline_s:.1f} s = {own_s / baseline_s:.2f}")
+    show_ratio(
+        "CPU seconds, sample of a workbook ÷ openpyxl", own_s[1] - own_s[0], library_s[1] - library_s[0], at_most(1.5)
+    )
 
 
 def main(pdfs: str) -> None:

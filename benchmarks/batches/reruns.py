@@ -12,6 +12,7 @@ from typing import Final
 
 from benchmarks.harness.chat_server import chat_server
 from benchmarks.harness.processes import Job
+from benchmarks.harness.targets import at_most, show_ratio
 from benchmarks.measures.prompts import run_client
 
 _LATENCY_MS: Final = 20
@@ -26,11 +27,6 @@ def cpu_s(url: str, folder: Path, rows: int, python: str = sys.executable, first
     return usage.ru_utime + usage.ru_stime
 
 
-def show(name: str, measured_s: float, base_s: float) -> None:
-    """Print one ratio."""
-    print(f"{name}: {measured_s:.2f} s ÷ {base_s:.2f} s = {measured_s / base_s:.2f}", flush=True)
-
-
 def main() -> None:
     """Print the ratios."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -42,15 +38,22 @@ def main() -> None:
         root = Path(name)
         first_s = cpu_s(url, root / "full", rows)
         if options.baseline:
-            show("a first run ÷ the baseline's", first_s, cpu_s(url, root / "baseline", rows, options.baseline))
-        show(f"{rows:,} rows ÷ {rows // 10:,}", first_s, cpu_s(url, root / "tenth", rows // 10))
-        show("the same rows with one added ÷ the first run", cpu_s(url, root / "full", rows + 1), first_s)
+            show_ratio("a first run ÷ the baseline's", first_s, cpu_s(url, root / "baseline", rows, options.baseline))
+        show_ratio(f"{rows:,} rows ÷ {rows // 10:,}", first_s, cpu_s(url, root / "tenth", rows // 10), at_most(12))
+        show_ratio(
+            "the same rows with one added ÷ the first run", cpu_s(url, root / "full", rows + 1), first_s, at_most(0.3)
+        )
         in_full, in_empty = [], []
         for run in range(_SMALL_RUNS):
             (root / "full" / "answers.jsonl").unlink()
             in_full.append(cpu_s(url, root / "full", 10, first=2 * rows + 10 * run))
             in_empty.append(cpu_s(url, root / f"empty{run}", 10))
-        show("ten new rows in that ledger ÷ in an empty one", statistics.median(in_full), statistics.median(in_empty))
+        show_ratio(
+            "ten new rows in that ledger ÷ in an empty one",
+            statistics.median(in_full),
+            statistics.median(in_empty),
+            at_most(1.2),
+        )
 
 
 if __name__ == "__main__":

@@ -18,10 +18,12 @@ from typing import Final, NamedTuple
 from benchmarks.comparison.runner import PEERS, install_peers
 from benchmarks.harness.chat_server import ANSWER, chat_server
 from benchmarks.harness.processes import BenchmarkFailed
+from benchmarks.harness.targets import at_least, at_most, show
 from wsaios import Client
 
 ROOT: Final = Path(__file__).parents[2]
 _AT_ONCE: Final = 32
+_PEER_TARGETS: Final = {"asyncio": at_most(2), "DBOS": at_most(0.33)}
 _LATENCY_MS: Final = 20
 _ROW_BYTES: Final = 2000
 _FIVE_CALLS_COST: Final = 5 * 21 / 1000
@@ -104,13 +106,15 @@ def main(arguments: Sequence[str] | None = None) -> None:
     with chat_server(_LATENCY_MS) as url:
         own = measure("WSAIOS", options.rows, url)
         for peer in options.peers:
-            print(f"CPU ÷ that of {peer}: {own.cpu_s / measure(peer, options.rows, url).cpu_s:.2f}")
+            show(f"CPU ÷ that of {peer}", own.cpu_s / measure(peer, options.rows, url).cpu_s, _PEER_TARGETS[peer])
         if options.large_rows:
             large = measure("WSAIOS", options.large_rows, url)
-            ratios = f"CPU {large.cpu_s / own.cpu_s:.1f}, memory {large.peak_mib / own.peak_mib:.2f}"
-            print(f"{options.large_rows:,} rows ÷ {options.rows:,}: {ratios}")
+            sizes = f"{options.large_rows:,} rows ÷ {options.rows:,}"
+            show(f"CPU, {sizes}", large.cpu_s / own.cpu_s, at_most(1.05 * options.large_rows / options.rows))
+            show(f"memory, {sizes}", large.peak_mib / own.peak_mib, at_most(1.3))
         if options.cap_rows:
-            print(f"rows finished under a cap worth {options.cap_rows}: {finished_under_cap(options.cap_rows, url)}")
+            finished = finished_under_cap(options.cap_rows, url)
+            show(f"rows finished under a cap worth {options.cap_rows}", finished, at_least(0.85 * options.cap_rows))
 
 
 if __name__ == "__main__":

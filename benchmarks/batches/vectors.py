@@ -25,9 +25,11 @@ from benchmarks.catalogue.database_measures import LAST_RELEASE
 from benchmarks.harness.cpu_time import descendants_cpu_s
 from benchmarks.harness.processes import BenchmarkFailed, Job
 from benchmarks.harness.sources import launcher_of
+from benchmarks.harness.targets import Target, at_most
 from benchmarks.measures.service import served
 from benchmarks.workloads.vector_models import embeddings_api, text_of, vectors_of
 
+_TARGETS: Final = {("parquet", 1024): at_most(1.5)}
 _BASELINE_NUMBERS: Final = 4
 _TEXTS_PER_REQUEST: Final = 32
 _CONFIG: Final = """
@@ -135,10 +137,12 @@ def measure(interface: str, launcher: tuple[str, ...], api: str, rows: int, numb
         return INTERFACES[interface](setup)
 
 
-def _summary(times_s: Sequence[float], baselines_s: Sequence[float]) -> str:
+def _summary(times_s: Sequence[float], baselines_s: Sequence[float], target: Target | None) -> str:
     ratios = [used_s / baseline_s for used_s, baseline_s in zip(times_s, baselines_s, strict=True)]
     times = f"{statistics.median(times_s):.2f} s ÷ {statistics.median(baselines_s):.2f} s"
-    return f"{times}, ratio {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+    ratio = statistics.median(ratios)
+    verdict = "" if target is None else f"; {target.verdict(ratio)}"
+    return f"{times}, ratio {ratio:.2f} ({min(ratios):.2f} to {max(ratios):.2f}){verdict}"
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -162,8 +166,9 @@ def main(arguments: Sequence[str] | None = None) -> None:
                     for version, launcher in launchers.items():
                         times_s[numbers, version].append(measure(interface, launcher, api, options.rows, numbers))
             for numbers in options.numbers:
+                target = _TARGETS.get((interface, numbers))
                 for version in launchers:
-                    summary = _summary(times_s[numbers, version], times_s[_BASELINE_NUMBERS, version])
+                    summary = _summary(times_s[numbers, version], times_s[_BASELINE_NUMBERS, version], target)
                     print(f"{interface}, {numbers} numbers, {version}: {summary}", flush=True)
 
 

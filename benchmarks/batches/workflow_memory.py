@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from benchmarks.harness.chat_server import chat_server
+from benchmarks.harness.targets import at_most, show_ratio
 
 ROOT: Final = Path(__file__).parents[2]
 RUN: Final = ("-m", "wsaios", "workflow", "run", "report.yaml", "--input-file", "reviews=in.csv", "--out", "out.csv")
@@ -80,6 +81,8 @@ def main(other: str) -> None:
     for name, usage in ours.items():
         for unit, value, other_value in zip(Usage._fields, usage, theirs[name], strict=True):
             print(f"{name}, {unit}: {value:.2f} / {other_value:.2f} = {value / other_value:.2f}")
+    large, small = ours["list, 20,000 rows"], ours["list, 4 rows"]
+    show_ratio("peak MiB of the list, 20,000 rows ÷ 4", large.peak_mib, small.peak_mib, at_most(1.05))
 
 
 if __name__ == "__main__":

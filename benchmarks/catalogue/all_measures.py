@@ -18,6 +18,7 @@ from benchmarks.catalogue.request_measures import client_measures, request_measu
 from benchmarks.catalogue.search_measures import search_measures
 from benchmarks.comparison.systems import System
 from benchmarks.harness.figures import FDATASYNC, Baseline, Figure, Measure
+from benchmarks.harness.targets import Target, at_least, at_most
 from benchmarks.runner.designs import DESIGNS
 
 LOOPS: Final = ("uvloop", "asyncio")
@@ -27,19 +28,15 @@ ROWS: Final = 10_000_000
 HEADLINE: Final = (
     "bare_loop.uvloop",
     "coroutine.as_completed.uvloop",
-    "thread.as_completed.uvloop",
-    "busy.as_completed.uvloop",
-    "process.as_completed.uvloop",
     "postgres.as_completed",
-    "postgres.idle",
     "idle.uvloop",
-    "shards.1",
-    "sleeping.uvloop",
-    "fan.uvloop",
-    "definitions.json",
-    "workflow.uvloop",
-    "blocked",
-    "waiting",
+    "prompts.aiohttp",
+    "prompts.wsaios",
+    "service.rate.one_process",
+    "service.rate.front_end",
+    "durable.steps",
+    "clients.cpu",
+    "remote.leader.1000x8",
 )
 """The measures shown in docs/explanation/performance.md."""
 _GROUPS: Final = {"headline": frozenset(HEADLINE), "designs": DESIGNS}
@@ -185,7 +182,7 @@ def _busy(loop: str, *, quick: bool) -> Measure:
 
 
 def _metrics(how: str, *, quick: bool) -> Measure:
-    """Define the throughput of coroutines with metrics on and 1 % of traces sampled. The target is a ratio of 0.93.
+    """Define the throughput of coroutines with metrics on and 1 % of traces sampled.
 
     A batch is one trace, whereas each single task can start its own.
     """
@@ -196,6 +193,7 @@ def _metrics(how: str, *, quick: bool) -> Measure:
         Baseline("both off", f"coroutine.{how}.uvloop"),
         {**size, "n": 60_000 if how == "single" else 200_000, "metrics": 1, "traces_percent": 1},
         quick=quick,
+        target=at_least(0.93),
     )
 
 
@@ -225,13 +223,20 @@ def _postgres(how: str, *, quick: bool) -> Measure:
 
 
 def _end_to_end(
-    name: str, what: str, baseline: Baseline, size: dict[str, int | str], *, quick: bool, postgres: bool = False
+    name: str,
+    what: str,
+    baseline: Baseline,
+    size: dict[str, int | str],
+    *,
+    quick: bool,
+    postgres: bool = False,
+    target: Target | None = None,
 ) -> Measure:
     """Define a throughput measure. `size["how"]` selects concurrent callers, or one batch and how it is awaited."""
     how = str(size["how"])
     callers = (200 if quick else 1_000) if how == "single" else 0
     label = _label(f"{what}, {_HOW[how].format(callers=callers)}", str(size["loop"]), int(size["slots"]))
-    rate = Figure("per_s", label, "/s", baseline)
+    rate = Figure("per_s", label, "/s", baseline, target=target)
     figures = (rate, _CPU, _P99) if callers else (rate, _CPU, _SUBMIT)
     small = {"n": 4_000} if quick else {}
     return Measure(name, "throughput", figures, {**size, "callers": callers, **small}, postgres=postgres)
@@ -378,7 +383,7 @@ def _online(kind: str, n: int) -> Measure:
     model = f"simulated {kind} model"
     allowed, alone = Baseline("idle p99 plus one step", key="allowed_ms"), Baseline("alone", key="alone_per_s")
     figures = (
-        Figure("p99_ms", f"online p99 beside a batch of {n:,} rows, {model}", "ms", allowed),
+        Figure("p99_ms", f"online p99 beside a batch of {n:,} rows, {model}", "ms", allowed, target=at_most(1)),
         Figure("per_s", f"batch rows beside light online traffic, {model}", "/s", alone),
         Figure("allowed_ms", f"idle online p99 plus one batch step, {model}", "ms", detail=True),
         Figure("alone_per_s", f"batch rows alone, {model}", "/s", detail=True),
@@ -389,7 +394,13 @@ def _online(kind: str, n: int) -> Measure:
 def _gateway(n: int) -> Measure:
     relay = "bare aiohttp relay"
     figures = (
-        Figure("cpu_us", "CPU time of an online chat call, 64 callers", "µs", Baseline(relay, key="relay_cpu_us")),
+        Figure(
+            "cpu_us",
+            "CPU time of an online chat call, 64 callers",
+            "µs",
+            Baseline(relay, key="relay_cpu_us"),
+            target=at_most(3),
+        ),
         Figure("added_ms", "latency added to a chat call, one caller", "ms", Baseline(relay, key="relay_added_ms")),
         Figure("relay_cpu_us", f"CPU time of a call, {relay}", "µs", detail=True),
         Figure("relay_added_ms", f"added latency, {relay}", "ms", detail=True),
@@ -398,11 +409,22 @@ def _gateway(n: int) -> Measure:
 
 
 def _streams(tokens: int, few: int, many: int) -> Measure:
-    """The targets are at most 1.7 times the relay's CPU time, and 1.2 times its time."""
     relay = "bare aiohttp relay"
     figures = (
-        Figure("cpu_us", f"CPU time of a streamed token, {few} streams", "µs", Baseline(relay, key="relay_cpu_us")),
-        Figure("many_s", f"{many} streams of {tokens} tokens, 20 ms each", "s", Baseline(relay, key="relay_many_s")),
+        Figure(
+            "cpu_us",
+            f"CPU time of a streamed token, {few} streams",
+            "µs",
+            Baseline(relay, key="relay_cpu_us"),
+            target=at_most(1.7),
+        ),
+        Figure(
+            "many_s",
+            f"{many} streams of {tokens} tokens, 20 ms each",
+            "s",
+            Baseline(relay, key="relay_many_s"),
+            target=at_most(1.2),
+        ),
         Figure("relay_cpu_us", f"CPU time of a token, {relay}", "µs", detail=True),
         Figure("relay_many_s", f"{many} streams, {relay}", "s", detail=True),
         Figure("many_cpu_s", f"CPU time of {many} streams", "s", detail=True),
@@ -420,13 +442,18 @@ def _openai_batch(n: int) -> Measure:
 
 
 def _noisy_neighbour(*, quick: bool) -> Measure:
-    """The targets are at most 5 times the baseline, no error, and at most 300 MiB."""
     ordinary = Baseline("beside an ordinary batch", key="ordinary_p99_ms")
     kinds = ("schemas", "filters", "trigger_rows", "foreach", "uploads", "bodies")
     figures = (
-        Figure("p99_ms", "a tenant's chat calls and small batches beside a noisy neighbour, p99", "ms", ordinary),
-        Figure("errors", "its calls that failed", "calls"),
-        Figure("growth_mib", "server memory growth under a noisy neighbour", "MiB"),
+        Figure(
+            "p99_ms",
+            "a tenant's chat calls and small batches beside a noisy neighbour, p99",
+            "ms",
+            ordinary,
+            target=at_most(5),
+        ),
+        Figure("errors", "its calls that failed", "calls", target=at_most(0)),
+        Figure("growth_mib", "server memory growth under a noisy neighbour", "MiB", target=at_most(300)),
         Figure("ordinary_p99_ms", "p99 beside an ordinary batch", "ms", detail=True),
         *(
             Figure(f"{kind}_p99_ms", f"p99 beside {kind.replace('_', ' ')}", "ms", ordinary, detail=True)

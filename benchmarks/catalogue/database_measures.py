@@ -1,8 +1,9 @@
-"""The measures of a distant database, watchers, a long history and nightly runs. README.md has their methods."""
+"""The measures of a distant database, watchers, a long history and nightly runs."""
 
 from typing import Final
 
 from benchmarks.harness.figures import Baseline, Figure, Measure
+from benchmarks.harness.targets import Target, at_most
 from tests.compatibility.releases import COMMITS, PREVIOUS
 
 LAST_RELEASE: Final = COMMITS[PREVIOUS]
@@ -26,17 +27,20 @@ def database_measures(earlier: str, *, quick: bool) -> list[Measure]:
     ]
 
 
-def _compared(key: str, label: str, unit: str, baseline_label: str, baseline_key: str) -> tuple[Figure, Figure]:
+def _compared(
+    key: str, label: str, unit: str, baseline_label: str, baseline_key: str, target: Target | None = None
+) -> tuple[Figure, Figure]:
     """Return a figure, and its baseline as a detail."""
     return (
-        Figure(key, label, unit, Baseline(baseline_label, key=baseline_key)),
+        Figure(key, label, unit, Baseline(baseline_label, key=baseline_key), target=target),
         Figure(baseline_key, f"its baseline: {baseline_label}", unit, detail=True),
     )
 
 
 def _distant_service(earlier: str, calls: int) -> Measure:
     figures = (
-        *_compared("trips", "round trips to PostgreSQL for a commit", "", earlier, "earlier_trips"),
+        Figure("trips", "round trips to PostgreSQL for a commit", "", target=at_most(1)),
+        Figure("earlier_trips", f"the same with {earlier}", "", detail=True),
         *_compared("chat_ms", f"{_DISTANT}: a chat", "ms", earlier, "earlier_chat_ms"),
         *_compared("run_ms", f"{_DISTANT}: a run of ten steps", "ms", earlier, "earlier_run_ms"),
         *_compared("task_ms", f"{_DISTANT}: a task over REST", "ms", earlier, "earlier_task_ms"),
@@ -58,7 +62,7 @@ def _distant_dbos(calls: int) -> Measure:
 
 def _watchers(database: str, watchers: int) -> Measure:
     label = f"{_DATABASES[database]}: CPU time of a report in a watched run"
-    figures = _compared("run_us", label, "µs", "in a watched task", "task_us")
+    figures = _compared("run_us", label, "µs", "in a watched task", "task_us", at_most(1))
     size: dict[str, int | str] = {"database": database, "watchers": watchers}
     return Measure(f"database.watchers.{database}", "watchers", figures, size, repeats_itself=True)
 
@@ -70,14 +74,15 @@ def _long_history(database: str, earlier: str, *, quick: bool) -> Measure:
     figures = (
         Figure("tasks", f"{name}, aged: finished tasks", "tasks"),
         Figure("migration_s", f"{name}, aged: open and migrate the ledger of {earlier}", "s"),
-        *(Figure(key, f"{cpu} a list {label}", "ms", plain) for key, label in _LISTS.items()),
+        *(Figure(key, f"{cpu} a list {label}", "ms", plain, target=at_most(5)) for key, label in _LISTS.items()),
         Figure(plain.key, f"{cpu} {plain.label}", "ms", detail=True),
-        *_compared("command_ms", f"{cpu} batch run, five rows", "ms", "young", "young_command_ms"),
-        *_compared("search_ms", f"{cpu} a later search for expired tasks", "ms", "the first", "first_search_ms"),
+        *_compared("command_ms", f"{cpu} batch run, five rows", "ms", "young", "young_command_ms", at_most(1.2)),
+        *_compared(
+            "search_ms", f"{cpu} a later search for expired tasks", "ms", "the first", "first_search_ms", at_most(0.3)
+        ),
         *_compared("round_ms", f"{cpu} a whole later round of pruning", "ms", "the first", "first_round_ms"),
-        # These are figures, because a ratio to a baseline is shown with too few digits for a target of 1.05.
         *(
-            Figure(f"{ledger}_{kind}", f"{name}, {ledger}: CPU time of {label}", f"× {earlier}")
+            Figure(f"{ledger}_{kind}", f"{name}, {ledger}: CPU time of {label}", f"× {earlier}", target=at_most(1.05))
             for ledger in ("young", "aged")
             for kind, label in _WRITERS.items()
         ),
@@ -94,8 +99,15 @@ def _nightly_table(database: str, earlier: str, *, quick: bool) -> Measure:
     figures = (
         Figure("entries", f"{name}, {nights} nights: entries in the index of answers", "entries"),
         Figure("migration_s", f"{name}, {nights} nights: open and migrate the ledger of {earlier}", "s"),
-        *_compared("aged_ms", f"{name}: CPU time of a repeat after {nights} nights", "ms", "after two", "young_ms"),
-        *_compared("last_mib", ledger, "MiB", "after two", "second_mib"),
+        *_compared(
+            "aged_ms",
+            f"{name}: CPU time of a repeat after {nights} nights",
+            "ms",
+            "after two",
+            "young_ms",
+            at_most(1.5),
+        ),
+        *_compared("last_mib", ledger, "MiB", "after two", "second_mib", at_most(1.3)),
     )
     size: dict[str, int | str] = {"database": database, "earlier": earlier, "rows": rows}
     size |= {"nights": nights, "deleting_nights": deleting_nights}

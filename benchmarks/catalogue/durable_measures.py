@@ -4,23 +4,36 @@ from msgspec.structs import replace
 
 from benchmarks.catalogue.beside_dbos import beside_both_forms
 from benchmarks.harness.figures import Baseline, Figure, Measure
+from benchmarks.harness.targets import at_least, at_most
 
 
 def durable_measures(earlier: str, *, quick: bool) -> list[Measure]:
-    """List the measures. The target of `durable.memory` is at most 1.5, and that of `durable.ledger` at most 12."""
+    """List the measures."""
     speed = (
-        *beside_both_forms("one_per_s", "steps of one durable function on PostgreSQL", "/s", earlier),
-        *beside_both_forms("cpu_ms", "CPU per step of one durable function", "ms", earlier),
-        *beside_both_forms("many_per_s", "steps of 1,000 functions at once", "/s", earlier),
+        *beside_both_forms("one_per_s", "steps of one durable function on PostgreSQL", "/s", earlier, at_least(1.6)),
+        *beside_both_forms("cpu_ms", "CPU per step of one durable function", "ms", earlier, sync_target=at_most(0.85)),
+        *beside_both_forms("many_per_s", "steps of 1,000 functions at once", "/s", earlier, at_least(8)),
     )
     few, many = (100, 1_000) if quick else (1_000, 100_000)
     memory = (
-        Figure("many_mib", f"memory, {many:,} waiting functions", "MiB", Baseline(f"{few:,}", key="few_mib")),
+        Figure(
+            "many_mib",
+            f"memory, {many:,} waiting functions",
+            "MiB",
+            Baseline(f"{few:,}", key="few_mib"),
+            target=at_most(1.5),
+        ),
         Figure("few_mib", f"memory, {few:,} waiting functions", "MiB", detail=True),
     )
     short, long = (2, 20) if quick else (20, 200)
     ledger = (
-        Figure("long_kib", f"ledger growth, agent of {long} turns", "KiB", Baseline(f"{short} turns", key="short_kib")),
+        Figure(
+            "long_kib",
+            f"ledger growth, agent of {long} turns",
+            "KiB",
+            Baseline(f"{short} turns", key="short_kib"),
+            target=at_most(12),
+        ),
         Figure("short_kib", f"ledger growth, agent of {short} turns", "KiB", detail=True),
     )
     steps: dict[str, int | str] = {
@@ -56,8 +69,8 @@ def _worker_measure(earlier: str, *, quick: bool) -> Measure:
 def _client_measures(earlier: str, *, quick: bool) -> list[Measure]:
     """List the measures of `wsaios.clients`."""
     cpu = (
-        *beside_both_forms("cpu_1_ms", "CPU per request, one conversation", "ms", earlier),
-        *beside_both_forms("cpu_20_ms", "CPU per request, 20 conversations", "ms", earlier),
+        *beside_both_forms("cpu_1_ms", "CPU per request, one conversation", "ms", earlier, at_most(1.15)),
+        *beside_both_forms("cpu_20_ms", "CPU per request, 20 conversations", "ms", earlier, at_most(0.6)),
     )
     size: dict[str, int | str] = {"earlier": earlier, "turns": 5 if quick else 25, "conversations": 20 if quick else 40}
     turns = 25 if quick else 250

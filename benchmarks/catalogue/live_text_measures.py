@@ -2,15 +2,16 @@
 
 from benchmarks.catalogue.beside_dbos import beside_dbos
 from benchmarks.harness.figures import Figure, Measure
+from benchmarks.harness.targets import at_most
 
 
 def live_text_measures(earlier: str, *, quick: bool) -> list[Measure]:
-    """List the measures. Their targets are in `targets.md`."""
+    """List the measures."""
     streamed = (
-        *beside_dbos("cpu_1_ms", "live text: CPU time per token, 1 stream", "ms", earlier),
-        *beside_dbos("cpu_20_ms", "live text: CPU time per token, 20 streams", "ms", earlier),
-        *beside_dbos("p95_1_ms", "live text: p95 delay of a token, 1 stream", "ms", earlier),
-        *beside_dbos("p95_20_ms", "live text: p95 delay of a token, 20 streams", "ms", earlier),
+        *beside_dbos("cpu_1_ms", "live text: CPU time per token, 1 stream", "ms", earlier, at_most(0.4)),
+        *beside_dbos("cpu_20_ms", "live text: CPU time per token, 20 streams", "ms", earlier, at_most(0.16)),
+        *beside_dbos("p95_1_ms", "live text: p95 delay of a token, 1 stream", "ms", earlier, at_most(0.25)),
+        *beside_dbos("p95_20_ms", "live text: p95 delay of a token, 20 streams", "ms", earlier, at_most(0.8)),
         Figure("cpu_100_ms", "live text: CPU time per token, 100 streams", "ms"),
         Figure("p95_100_ms", "live text: p95 delay of a token, 100 streams", "ms"),
     )

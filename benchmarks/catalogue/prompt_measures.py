@@ -1,6 +1,7 @@
 """The measures of a file of prompts that is sent to a chat endpoint."""
 
 from benchmarks.harness.figures import Baseline, Figure, Measure
+from benchmarks.harness.targets import at_least, at_most
 
 
 def prompt_measures(*, quick: bool) -> list[Measure]:
@@ -28,10 +29,18 @@ def _ledger_size(n: int, size_bytes: int) -> Measure:
 
 def _rate(client: str, name: str, n: int) -> Measure:
     baseline = None if client == "aiohttp" else Baseline("bare aiohttp loop", "prompts.aiohttp")
+    target = None
     if client == "map":
-        baseline = Baseline("wsaios batch run", "prompts.wsaios")  # the target is at least 0.9
+        baseline = Baseline("wsaios batch run", "prompts.wsaios")
+        target = at_least(0.9)
     figures = (
-        Figure("per_s", f"{n:,} prompts, 200 ms latency, 500 at a time, with start-up: {name}", "/s", baseline),
+        Figure(
+            "per_s",
+            f"{n:,} prompts, 200 ms latency, 500 at a time, with start-up: {name}",
+            "/s",
+            baseline,
+            target=target,
+        ),
         Figure("cpu_us", "CPU time per row", "µs", detail=True),
         Figure("peak_mib", "peak memory", "MiB", detail=True),
     )
@@ -42,7 +51,7 @@ def _rate(client: str, name: str, n: int) -> Measure:
 
 def _repeat(n: int) -> Measure:
     figures = (
-        Figure("ratio", f"repeating {n:,} finished prompts with one added ÷ the first run", "×"),
+        Figure("ratio", f"repeating {n:,} finished prompts with one added ÷ the first run", "×", target=at_most(0.3)),
         Figure("cpu_us", "CPU time per reused row", "µs", detail=True),
     )
     size: dict[str, int | str] = {"client": "wsaios", "n": n, "latency_ms": 200, "running": 500}

@@ -1,6 +1,9 @@
 """The measures of the samplers that goals use."""
 
+from msgspec.structs import replace
+
 from benchmarks.harness.figures import Baseline, Figure, Measure
+from benchmarks.harness.targets import at_least, at_most
 
 _PROBLEMS = {
     "headlines": "headline tests, 10,000 single views",
@@ -9,6 +12,11 @@ _PROBLEMS = {
     "swap": "best and worst swap half-way",
     "weekly": "Banking77 with all rates 30 % lower at weekends",
 }
+_TPE_TARGETS = {"earned": at_least(1), "best": at_least(0.94)}
+"""For the points of "tpe", divided by Optuna's."""
+_TEXTBOOK_TARGETS = {"headlines": at_least(0.93), "banking77": at_least(1.07)}
+"""For what "thompson" earns, divided by what the textbook's sampler does."""
+_EARNED_TARGETS = {"additive": at_least(60), "swap": at_least(65)}
 
 
 def search_measures(headline_tests: str, *, quick: bool) -> list[Measure]:
@@ -56,13 +64,16 @@ def _few_trials(sampler: str, seeds: int, trials: int) -> Measure:
 def _late_scores(sampler: str, seeds: int, cycles: int) -> Measure:
     name = "Optuna's TPE" if sampler == "optuna" else sampler
     titles = {"earned": f"points earned in {cycles} cycles", "best": "points of the best setting"}
-    figures = tuple(
-        Figure(f"{space}_{key}", f"late scores, {title}, mean of {seeds} seeds, {space}: {name}", "")
-        for space in ("numbers", "choices", "mixed")
-        for key, title in titles.items()
-    )
+    figures = []
+    for space in ("numbers", "choices", "mixed"):
+        for key, title in titles.items():
+            figure = Figure(f"{space}_{key}", f"late scores, {title}, mean of {seeds} seeds, {space}: {name}", "")
+            if sampler == "tpe":
+                optuna = Baseline("Optuna's TPE", "late_scores.optuna", figure.key)
+                figure = replace(figure, baseline=optuna, target=_TPE_TARGETS[key])
+            figures.append(figure)
     size: dict[str, int | str] = {"sampler": sampler, "seeds": seeds, "cycles": cycles}
-    return Measure(f"late_scores.{sampler}", "late_scores", figures, size, durable=False, repeats_itself=True)
+    return Measure(f"late_scores.{sampler}", "late_scores", tuple(figures), size, durable=False, repeats_itself=True)
 
 
 def _drift(sampler: str, seeds: int, cycles: int) -> Measure:
@@ -87,6 +98,8 @@ def _real_scores(problem: str, sampler: str, seeds: int, headline_tests: str) ->
         Figure(key, f"{origin}{_PROBLEMS[problem]}, {seeds} seeds, {title}: {sampler}", "%", detail=key != "earned")
         for key, title in titles.items()
     )
+    if sampler == "thompson":
+        figures = tuple(_with_thompson_target(figure, problem) for figure in figures)
     size: dict[str, int | str] = {
         "problem": problem,
         "sampler": sampler,
@@ -96,13 +109,27 @@ def _real_scores(problem: str, sampler: str, seeds: int, headline_tests: str) ->
     return Measure(f"real_scores.{sampler}.{problem}", "real_scores", figures, size, durable=False, repeats_itself=True)
 
 
+def _with_thompson_target(figure: Figure, problem: str) -> Figure:
+    if figure.key == "earned" and problem in _TEXTBOOK_TARGETS:
+        textbook = Baseline("the textbook", f"real_scores.textbook.{problem}", figure.key)
+        return replace(figure, baseline=textbook, target=_TEXTBOOK_TARGETS[problem])
+    has_constant_rates = problem not in {"swap", "weekly"}
+    targets = {
+        "earned": _EARNED_TARGETS.get(problem),
+        "changes": at_most(5) if has_constant_rates else None,
+        "stops": at_most(5),
+        "coverage": at_least(90),
+    }
+    return replace(figure, target=targets.get(figure.key))
+
+
 def _cpu_of_long_memory(cycles: int) -> Measure:
     figures = []
     for work in ("cycle", "report"):
         title = f"CPU time of a {work} with thompson"
         young = Baseline(f"after {cycles:,} cycles", key=f"{work}_young")
         figures.append(Figure(young.key, f"{title} {young.label}", "µs", detail=True))
-        figures.append(Figure(f"{work}_old", f"{title} after {10 * cycles:,} cycles", "µs", young))
+        figures.append(Figure(f"{work}_old", f"{title} after {10 * cycles:,} cycles", "µs", young, target=at_most(2)))
     return Measure(
         "real_scores.cpu", "real_scores", tuple(figures), {"problem": "cpu", "cycles": cycles}, durable=False
     )

@@ -7,6 +7,8 @@ from typing import Final
 
 import msgspec
 
+from benchmarks.harness.targets import Target
+
 MS: Final = 1000.0
 MIB: Final = 1 << 20
 
@@ -27,13 +29,17 @@ FDATASYNC: Final = Baseline("fdatasync", key="fdatasync_ms")
 
 
 class Figure(msgspec.Struct, frozen=True):
-    """One number that a measure reports. A `detail` is left out of the report's summary table."""
+    """One number that a measure reports. A `detail` is left out of the report's summary table.
+
+    `target` applies to the ratio to the baseline, or to the figure itself if it has no baseline.
+    """
 
     key: str
     label: str
     unit: str
     baseline: Baseline | None = None
     detail: bool = False
+    target: Target | None = None
 
 
 class Measure(msgspec.Struct, frozen=True):

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from benchmarks.harness.targets import at_least
 from benchmarks.local_models import by_hand, random_weights, through_wsaios, work
 from benchmarks.local_models.through_wsaios import rows_of, run_batch, send_requests
 from wsaios import Scheduler
@@ -29,6 +30,15 @@ _PUBLISHED: Final = {
 }
 _SHORT_ANSWER_TOKENS: Final = 16
 _WARM_UP_ROWS: Final = 32
+_CPU_TARGETS: Final = {"generate": at_least(2)}
+"""For the first contender's rate, divided by that of the named one."""
+_GPU_TARGETS: Final = {
+    "generate": at_least(4),
+    "pipeline": at_least(1),
+    "pipeline in batches of 32": at_least(1),
+    "encode": at_least(1),
+    "singly": at_least(3.8),
+}
 
 Contender = Callable[[int], int | Awaitable[int]]
 """Does its work on the texts of a seed, and returns how many tokens or rows it has produced."""
@@ -88,7 +98,7 @@ def _rows(kind: str, count: int, seed: int) -> list[through_wsaios.Row]:
 
 
 async def hold(title: str, contest: Contest, rounds: int) -> None:
-    """Print each contender's rates, and the ratios within each round."""
+    """Print each contender's rates, the ratios within each round, and whether they meet their targets."""
     rates: dict[str, list[float]] = {name: [] for name in contest}
     for seed in range(rounds):
         for name, contender in contest.items():
@@ -98,10 +108,12 @@ async def hold(title: str, contest: Contest, rounds: int) -> None:
             rates[name].append(count / (time.perf_counter() - begun_s))
             print(f"round {seed + 1}, {name}: {rates[name][-1]:,.2f}", file=sys.stderr)
     first, *others = contest
+    targets = _GPU_TARGETS if by_hand.has_gpu() else _CPU_TARGETS
     print(f"{title}\n  {first}: {_summary(rates[first])}", flush=True)
     for name in others:
         ratios = [ours / theirs for ours, theirs in zip(rates[first], rates[name], strict=True)]
-        print(f"  {name}: {_summary(rates[name])}; ratio {_summary(ratios)}", flush=True)
+        verdict = f"; {targets[name].verdict(statistics.median(ratios))}" if name in targets else ""
+        print(f"  {name}: {_summary(rates[name])}; ratio {_summary(ratios)}{verdict}", flush=True)
 
 
 def _summary(values: list[float]) -> str:

@@ -1,4 +1,7 @@
-"""Seeded texts for local models, and the length of each answer."""
+"""Seeded texts for local models, and the length of each answer.
+
+The lengths are the 128 quantiles of the answers in Azure's code trace (Patel et al., "Splitwise", 2024; CC BY 4.0).
+"""
 
 import random
 from typing import Final, NamedTuple

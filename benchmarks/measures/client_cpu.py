@@ -1,4 +1,8 @@
-"""Measure the CPU time of a request from the `openai` client, in a durable function and in a DBOS step."""
+"""Measure the CPU time of a request from the `openai` client, in a durable function and in a DBOS step.
+
+Both run in the caller's process, and each turn adds a message of 1 KiB. DBOS has asynchronous workflows, and in a
+second program synchronous ones on up to 20 threads.
+"""
 
 from contextlib import ExitStack
 from typing import Final

@@ -1,5 +1,6 @@
 """Measure what a long history costs lists, short commands, writers, pruning and a migration.
 
+The *young* ledger has 750 tasks that really ran. SQL copies them to a million tasks of 50 tenants, the *aged* ledger.
 An earlier commit writes the ledgers, so that both versions can use them. CPU times include PostgreSQL's.
 """
 

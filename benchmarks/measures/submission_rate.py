@@ -18,6 +18,7 @@ from benchmarks.harness.processes import Job
 from benchmarks.measures.service import served, submitter_key
 
 _HANDLER: Final = "benchmarks.measures.throughput:noop_with_text"
+_APP: Final = "benchmarks.workloads.served_app:scheduler"
 _SCRIPT: Final = Path(__file__).with_suffix(".lua")
 _POLL_S: Final = 0.02
 _FINISH_S: Final = 60
@@ -34,13 +35,14 @@ class _Load(msgspec.Struct):
 def measure(job: Job) -> Values:
     """Submit for `seconds` over `connections` connections, with a tenant's key, after a warm-up of one second.
 
-    The bodies differ in content and length. With `keyed`, each request has a new idempotency key. The time runs until
-    the last acknowledged task has succeeded.
+    The bodies differ in content and length. With `keyed`, each request has a new idempotency key. With `app`, the
+    handler belongs to an application. The time runs until the last acknowledged task has succeeded.
     """
     if shutil.which("wrk") is None:
         subprocess.run([str(ROOT / "tools" / "apt_install.sh"), "wrk"], stdout=sys.stderr, check=False)
     earlier_pids = set(tree(os.getpid()))
-    with served(job, "--handler", _HANDLER, "--front-ends", job.string("front_ends")) as admin:
+    code = ("--app", _APP) if job.number("app") else ("--handler", _HANDLER)
+    with served(job, *code, "--front-ends", job.string("front_ends")) as admin:
         leader_pid = next(pid for pid in tree(os.getpid()) if pid not in earlier_pids)
         key = submitter_key(admin)
         _submit_and_finish(job, admin, key, seconds=1)

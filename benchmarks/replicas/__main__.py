@@ -3,7 +3,9 @@
 Usage: ``python -m benchmarks.replicas --vllm-python PYTHON``, where PYTHON has the package vllm-router. It moves itself
 into a network namespace with only loopback, for which it needs ``unshare`` and ``ip``.
 
-The figures show the routers' decisions, and leave out the time that they take for them.
+The figures show the routers' decisions, and leave out the time that they take for them. WSAIOS has
+``balance = "prefix"``, each server's slots and a quarter of them reserved, and vllm-router its policy ``cache_aware``.
+A router's own timers follow the real clock, so a seed does not repeat exactly.
 """
 
 import argparse
@@ -21,6 +23,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from benchmarks.harness.processes import BenchmarkFailed
+from benchmarks.harness.targets import Target, at_least, at_most
 from benchmarks.replicas.clock import Clock
 from benchmarks.replicas.routers import CHAT, Router, vllm_router, wsaios
 from benchmarks.replicas.server import SimulatedServer
@@ -28,6 +31,14 @@ from benchmarks.replicas.workload import AGENTS, BATCH, CHATS, SCENES, Scene, Te
 
 StartRouter = Callable[[Sequence[str]], AbstractAsyncContextManager[Router]]
 _ARRIVAL_S: Final = 25
+_TARGETS: Final = {
+    ("day", "turns"): at_least(0.97),
+    ("slow", "turns"): at_least(1.05),
+    ("batch", "turns"): at_least(0.95),
+    ("batch", "rows"): at_least(1.1),
+    ("greedy", "wait_s"): at_most(0.1),
+}
+"""For a figure of WSAIOS in a scene, divided by vllm-router's."""
 _WARM_UP_S: Final = 60
 _MEASURED_S: Final = 120
 _ROWS: Final = 800
@@ -119,9 +130,16 @@ def _compare(scene: str, routers: dict[str, StartRouter], seeds: int) -> None:
     for name in routers:
         _print_row(scene, name, *map(_summary, columns[name]))
     if _RIVAL in routers:
-        pairs = zip(columns[_OURS], columns[_RIVAL], strict=True)
-        ratios = [f"{mean(ours) / mean(theirs):.2f}" if any(theirs) else "" for ours, theirs in pairs]
+        figures = zip(Figures._fields, columns[_OURS], columns[_RIVAL], strict=True)
+        ratios = [_ratio(ours, theirs, _TARGETS.get((scene, figure))) for figure, ours, theirs in figures]
         _print_row(scene, "ratio", *ratios)
+
+
+def _ratio(ours: Sequence[float], theirs: Sequence[float], target: Target | None) -> str:
+    if not any(theirs):
+        return ""
+    ratio = mean(ours) / mean(theirs)
+    return f"{ratio:.2f}" if target is None else f"{ratio:.2f}; {target.verdict(ratio)}"
 
 
 def _summary(values: Sequence[float]) -> str:

@@ -36,12 +36,13 @@ def print_machine(host: Machine) -> None:
 
 
 def page(summaries: Sequence[Summary], host: Machine, runs: int) -> str:
-    """Format the measures: a summary table for the performance page, then every figure in detail."""
+    """Format the measures: a summary table, whether each target is met, and then every figure in detail."""
     main = [(each.figure.label, format_value(each), _ratio(each)) for each in summaries if not each.figure.detail]
     parts = [
         "# WSAIOS measures\n",
         f"{conditions(host, runs, (each.disk for each in summaries))}\n",
         f"{markdown_table(_SUMMARY_HEAD, main)}\n",
+        *_targets(summaries),
         "## Details\n",
         f"{markdown_table(_DETAIL_HEAD, [_details(each) for each in summaries])}\n",
         _LEGEND,
@@ -81,6 +82,19 @@ def format_ratio(ratio: float | None) -> str:
     if ratio is None:
         return ""
     return f"{ratio:,.{0 if ratio >= 10 else 1 if ratio >= 1 else 2}f}×"
+
+
+def _targets(summaries: Sequence[Summary]) -> list[str]:
+    """Return a section with a line for each target that was measured, or nothing if there is none."""
+    lines = []
+    for summary in summaries:
+        figure = summary.figure
+        value = summary.median if figure.baseline is None else summary.ratio
+        if figure.target is not None and value is not None:
+            unit = figure.unit if figure.baseline is None else f"× {figure.baseline.label}"
+            measured = f"{_number(value)} {unit}".rstrip()
+            lines.append(f"- {summary.measure}, {figure.label}: {measured}; {figure.target.verdict(value)}")
+    return ["## Targets\n", *lines, ""] if lines else []
 
 
 def _details(summary: Summary) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from benchmarks.harness.figures import MS
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import BenchmarkFailed
 from benchmarks.harness.servers import Servers
+from benchmarks.harness.targets import at_most, show_ratio
 from benchmarks.scheduling.tenant_erasure import COPIED_COLUMNS, LEDGERS, run_script, ship
 from wsaios import Context, Scheduler
 from wsaios.kernel.ids import join
@@ -78,7 +79,7 @@ async def _measure(urls: list[str]) -> None:
         # They take turns, so that other load on the machine affects both alike.
         pairs = [(await _deletion_ms(small, number), await _deletion_ms(large, number)) for number in range(_ROUNDS)]
     small_ms, large_ms = map(median, zip(*pairs, strict=True))
-    print(f"  {small_ms:.0f} ms and {large_ms:.0f} ms: {large_ms / small_ms:.2f} times as long")
+    show_ratio("  ms beside many turns ÷ beside few", large_ms, small_ms, at_most(2))
 
 
 def main() -> None:

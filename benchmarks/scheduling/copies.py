@@ -22,13 +22,14 @@ from benchmarks.comparison.systems import ACROSS, System, systems
 from benchmarks.harness.cpu_time import tree_cpu_s
 from benchmarks.harness.machine import ROOT
 from benchmarks.harness.servers import Servers
+from benchmarks.harness.targets import at_least, at_most, show
 from wsaios import Client
 
 TASKS: Final = 10_000
 SPINS: Final = 400
-PEER_TARGET: Final = 5.0
-SCALING_TARGET: Final = 1.6
-IDLE_TARGET: Final = 0.05
+PEER_TARGET: Final = at_least(5)
+SCALING_TARGET: Final = at_least(1.6)
+IDLE_TARGET: Final = at_most(0.05)
 _WORK: Final = ("python", "-m", "wsaios", "work", "--app", "benchmarks.peers.wsaios_copies:scheduler")
 _IDLE_COPIES: Final = 3
 _IDLE_S: Final = 20.0
@@ -91,11 +92,15 @@ def main(runs: int) -> int:
         peer, coroutines, plain = rates(rows, runs, servers)
         one, two = rates([copies(1, "spin", SPINS), copies(2, "spin", SPINS)], runs, servers)
         idle = idle_cores(servers)
-    print(f"against Procrastinate: {coroutines / peer:.1f} times (target: {PEER_TARGET:g})")
-    print(f"the same with plain functions: {plain / peer:.1f} times")
-    print(f"two copies against one: {two / one:.2f} times (target: {SCALING_TARGET:g})")
-    print(f"three idle copies: {idle:.1%} of a core (target: {IDLE_TARGET:.0%})")
-    return int(coroutines / peer < PEER_TARGET or two / one < SCALING_TARGET or idle > IDLE_TARGET)
+    figures = (
+        ("coroutines ÷ Procrastinate", coroutines / peer, PEER_TARGET),
+        ("two copies ÷ one", two / one, SCALING_TARGET),
+        ("cores that three idle copies use", idle, IDLE_TARGET),
+    )
+    for name, value, target in figures:
+        show(name, value, target)
+    show("plain functions ÷ Procrastinate", plain / peer)
+    return int(not all(target.is_met(value) for _, value, target in figures))
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 from random import Random
 
+from benchmarks.harness.targets import at_most, show_ratio
 from wsaios import Client, Context, Scheduler
 from wsaios.cli.goal.feedback import send_table
 from wsaios.tables.options import DETECT
@@ -65,7 +66,7 @@ def main() -> None:
     cpu_s(10)  # finishes the imports
     small_s = cpu_s(1000)
     large_s = cpu_s(10_000)
-    print(f"10,000 rows {large_s:.2f} s ÷ 1,000 rows {small_s:.2f} s = {large_s / small_s:.1f}")
+    show_ratio("CPU seconds, 10,000 rows ÷ 1,000", large_s, small_s, at_most(12))
 
 
 if __name__ == "__main__":

@@ -18,6 +18,7 @@ from benchmarks.harness.figures import MS
 from benchmarks.harness.loops import run
 from benchmarks.harness.processes import BenchmarkFailed
 from benchmarks.harness.servers import Servers
+from benchmarks.harness.targets import at_most, show_ratio
 from wsaios import Scheduler
 from wsaios.kernel.ids import join
 
@@ -96,7 +97,7 @@ async def _measure(empty_url: str, full_url: str, tasks: int) -> None:
         # They take turns, so that other load on the machine affects both alike.
         pairs = [(await _erasure_ms(empty), await _erasure_ms(full)) for _ in range(_ROUNDS)]
     alone_ms, beside_ms = map(median, zip(*pairs, strict=True))
-    print(f"  alone {alone_ms:.0f} ms, beside the others {beside_ms:.0f} ms: {beside_ms / alone_ms:.2f} times as long")
+    show_ratio("  ms beside the others ÷ alone", beside_ms, alone_ms, at_most(2))
 
 
 def main() -> None:

@@ -6,6 +6,7 @@ from benchmarks.catalogue.all_measures import HEADLINE, catalogue, select
 from benchmarks.comparison.systems import systems
 from benchmarks.harness.figures import FDATASYNC, Baseline, Disk, Figure, Measure, Sample, summarize
 from benchmarks.harness.machine import Machine
+from benchmarks.harness.targets import at_least, at_most, show_ratio
 from benchmarks.runner.report import format_ratio, page
 
 MACHINE = Machine("Linux", "a processor", 2, 4.0, "CPython 3", "3.54", "/work", "ext4", 0.5, "c0ffee", changed=False)
@@ -88,6 +89,24 @@ def test_every_baseline_is_measured_in_the_same_run_and_has_the_same_unit(only: 
                 assert (measure.durable, figure.unit) == (True, "ms"), measure.name
             elif figure.baseline:
                 assert units[figure.baseline.measure or measure.name, figure.baseline.key] == figure.unit, measure.name
+
+
+def test_a_target_applies_to_the_ratio_or_else_to_the_figure() -> None:
+    figures = (
+        Figure("per_s", "rate", "/s", Baseline("bare loop", "bare"), target=at_least(0.6)),
+        Figure("cpu_us", "CPU time", "µs", target=at_most(50)),
+        Figure("per_s", "rate", "/s", Baseline("a peer", "unmeasured"), target=at_least(1)),
+    )
+    text = page(summarize([Measure("tasks", "", figures, {})], SAMPLES), MACHINE, 3)
+    assert [line for line in text.splitlines() if "target" in line] == [
+        "- tasks, rate: 0.5 × bare loop; the target is at least 0.6: MISSED",
+        "- tasks, CPU time: 50 µs; the target is at most 50: met",
+    ]
+
+
+def test_a_script_prints_a_ratio_with_its_verdict(capsys: pytest.CaptureFixture[str]) -> None:
+    show_ratio("seconds", 3, 2, at_least(1.5))
+    assert capsys.readouterr().out == "seconds, 3.00 ÷ 2.00: 1.50; the target is at least 1.5: met\n"
 
 
 def test_every_summary_row_has_a_distinct_label() -> None:

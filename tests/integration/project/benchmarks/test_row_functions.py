@@ -14,5 +14,5 @@ def test_every_ratio_is_measured(capsys):
     row_functions.main(["--rows", "2", "--large-rows", "4", "--cap-rows", "40", "--peers", "asyncio"])
     printed = capsys.readouterr().out
     assert re.search(r"CPU ÷ that of asyncio: \d", printed)
-    assert re.search(r"4 rows ÷ 2: CPU [\d.]+, memory \d", printed)
-    assert 0 < int(printed.rpartition("rows finished under a cap worth 40:")[2]) <= 40
+    assert re.findall(r"(\w+), 4 rows ÷ 2: \d", printed) == ["CPU", "memory"]
+    assert 0 < int(re.search(r"rows finished under a cap worth 40: (\d+);", printed)[1]) <= 40
