@@ -105,21 +105,21 @@ def test_the_nightly_job_can_be_left_alone(tmp_path, provider, receiver):
 
 
 @pytest.mark.critical
-def test_the_function_runs_for_three_nights_and_pays_for_what_is_new(tmp_path, provider):
+def test_the_function_runs_for_four_nights_and_pays_for_what_is_new(tmp_path, provider):
     for block in GUIDE:
         if block.file:
             (tmp_path / block.file).write_text(block.text)
     tickets = {f"t{number}": f"ticket {number}" for number in range(100)} | {"empty": ""}
 
-    def night():
+    def night(replaced=None, batches=1):
         provider.reset()
         lines = [f"{key},open,{text}\n" for key, text in tickets.items()]
         (tmp_path / "tickets.csv").write_text("id,state,text\n" + "".join(lines))
-        summary = follow("batch run tickets.csv --handler", {})
+        summary = follow("batch run tickets.csv --handler", replaced or {})
         assert f"1 of {len(tickets)} rows failed, which is within --max-failed 1%" in summary
         assert "the ticket has no text" in (tmp_path / "triage.errors.csv").read_text()
         with Client("wsaios.db") as client:
-            assert len(client.batches()) == 1
+            assert len(client.batches()) == batches
         return summary
 
     night()
@@ -128,6 +128,11 @@ def test_the_function_runs_for_three_nights_and_pays_for_what_is_new(tmp_path, p
     tickets |= {"t0": "edited", "t100": "new"}
     assert "reused: 297 model calls" in night()
     assert len(provider.bill) == 6
+
+    # Kept rows make no calls, so the batch that has their answers must stay.
+    tickets["t1"] = "edited too"
+    assert "reused: 100 rows" in night({"--overwrite": ""}, batches=2)
+    assert len(provider.bill) == 3
 
     function = tmp_path / "triage.py"
     function.write_text(function.read_text().replace("How urgent is", "Rate the urgency of"))

@@ -65,7 +65,7 @@ class _Anything(dict[str, object]):
             "sqlite",
             (
                 "e08a7f1f 5a6cc06d efaf50b8 6fcaef16 e53fb2c3 e988340d d04d261b b260a863 98d194f1 e58f8682 68c1d09f"
-                " 27dab52c 3d2ce590 1545d53b 83720209 0adf57a9 66180895 e95bcaa7"
+                " 27dab52c 3d2ce590 1545d53b 83720209 0adf57a9 66180895 f1ee8b24"
             ),
         ),
         (
@@ -73,7 +73,7 @@ class _Anything(dict[str, object]):
             (
                 "bd4c8fcc 426317dc be8409ea 26a65482 97e7c47c 9c0ea361 bd82ee1e 81b4cea6 358a51b9 bb461ef8 dabbb9b6"
                 " 57a30715 c7243a3f 5106cd3a 98d194f1 e58f8682 68c1d09f 27dab52c 3d2ce590 e6dd7f1e 7109f4c8 fd0cf9be"
-                " 0adf57a9 a4d181e7 c839385e"
+                " 0adf57a9 a4d181e7 d19596cf"
             ),
         ),
     ],

@@ -80,7 +80,7 @@ async def delete_replaced(
         return
     marks = BatchMarks(scheduler)
     deleted = 0
-    for view in batches:
+    for view in _without_needed_calls(batches, own, summary, note):
         batch_id = decode(view.id, "batch")
         try:
             if await marks.is_shared(batch_id):
@@ -101,7 +101,23 @@ async def delete_replaced(
             plan.warn(_OPTION + f" has stopped at {view.id}: {error}")
             break
     if deleted:
-        note(f"deleted {deleted:,} earlier {'batch' if deleted == 1 else 'batches'}")
+        note(f"deleted {_earlier_batches(deleted)}")
+
+
+def _without_needed_calls(
+    batches: list[BatchView], own: Batch, summary: Summary, note: Callable[[str], None]
+) -> list[BatchView]:
+    """Leave out the batches with model calls if the run has kept a function's rows, since it has no copy of those."""
+    keeps_rows = "earlier_models" in own.meta and summary.reused > 0
+    unneeded = [view for view in batches if not (keeps_rows and view.meta.get("called_models"))]
+    if needed := len(batches) - len(unneeded):
+        kept = f"kept {_earlier_batches(needed)} with the model calls of rows that didn't run again"
+        note(f"{kept}; a run with " + option("overwrite", value=True) + " deletes them")
+    return unneeded
+
+
+def _earlier_batches(count: int) -> str:
+    return f"{count:,} earlier {'batch' if count == 1 else 'batches'}"
 
 
 def _why_not_replaced(plan: BatchPlan, summary: Summary) -> str:

@@ -20,6 +20,7 @@ FENCE = 7
 DENIED = (Forbidden, UnknownBatch, UnknownRun, UnknownTask)
 ID_FIELDS = {"task": (OWN, FOREIGN), "batch": (OWN, FOREIGN), "run": (OWN, FOREIGN), "tenant": ("a", "b")}
 FILTERS = {
+    (requests.AnnotateChat, "task"),
     (requests.GetUsage, "batch"),
     (requests.ListTasks, "batch"),
     (requests.ListWaits, "task"),
