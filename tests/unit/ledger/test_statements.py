@@ -73,7 +73,7 @@ class _Anything(dict[str, object]):
             (
                 "bd4c8fcc 426317dc be8409ea 26a65482 97e7c47c 9c0ea361 bd82ee1e 81b4cea6 358a51b9 bb461ef8 dabbb9b6"
                 " 57a30715 c7243a3f 5106cd3a 98d194f1 e58f8682 68c1d09f 27dab52c 3d2ce590 e6dd7f1e 7109f4c8 fd0cf9be"
-                " 0adf57a9 a4d181e7 d19596cf"
+                " 0adf57a9 a4d181e7 83e9d44e"
             ),
         ),
     ],

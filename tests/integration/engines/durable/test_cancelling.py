@@ -126,7 +126,7 @@ async def test_a_paused_call_begins_no_step(scheduler):
     assert ran == []
 
 
-async def test_a_parent_lends_its_key_while_it_waits_in_memory(scheduler):
+async def test_a_parent_without_keep_slot_lends_its_key_while_it_waits_in_memory(scheduler):
     order = []
 
     @scheduler.handler(concurrency_key="account")
@@ -134,7 +134,7 @@ async def test_a_parent_lends_its_key_while_it_waits_in_memory(scheduler):
         await asyncio.sleep(seconds)
         order.append(name)
 
-    @scheduler.handler(concurrency_key="account", max_attempts=1)
+    @scheduler.handler(concurrency_key="account", max_attempts=1, keep_slot=False)
     async def parent(context: Context):
         order.append("start")
         await context.call("same key", "holder", {"name": "child", "seconds": 0})

@@ -62,14 +62,14 @@ async def test_a_streamed_request_is_streamed_from_the_provider_and_shown_only_o
 
 
 @pytest.mark.parametrize("is_shown", [True, False])
-async def test_a_response_that_the_client_does_not_stream_is_sent_as_it_is(scheduler, service, is_shown):
+async def test_a_response_that_the_client_does_not_stream_is_streamed_only_to_show_it(scheduler, service, is_shown):
     service.script = answer_responses
 
     async def request():
         return (await async_client().responses.create(model="chat", input="Hi")).output_text
 
     assert await (await start(scheduler, in_block(request, stream=is_shown))).result(LIMIT_S) == "Hello"
-    assert "stream" not in service.requests[0].body
+    assert ("stream" in service.requests[0].body) is is_shown
 
 
 async def test_a_server_that_refuses_to_stream_a_response_is_asked_for_a_whole_one(scheduler, service):

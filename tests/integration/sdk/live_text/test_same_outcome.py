@@ -140,7 +140,7 @@ async def test_a_server_whose_streams_have_neither_counts_nor_finish_reasons_is_
 @pytest.mark.parametrize("earlier", ["unstreamed", "length"])
 async def test_any_earlier_finish_reason_gets_a_cut_stream_retried(scheduler, server, earlier):
     server.stream_reasons = iter(["length"])
-    await ask(scheduler, stream=earlier != "unstreamed")
+    await ask(scheduler, {"prompt": "Where?", "params": {"max_tokens": 9}}, stream=earlier != "unstreamed")
     server.stream_usage = None
     server.stream_reasons = iter([None])
     await ask(scheduler)

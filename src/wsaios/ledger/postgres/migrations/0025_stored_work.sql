@@ -285,7 +285,14 @@ DELETE FROM fact WHERE component IN ('clean_ups', 'nothing_to_undo');
 
 -- 4. What lets an erasure read only the work that it deletes (kernel/erasure/descendants.py).
 
-CREATE INDEX IF NOT EXISTS idempotency_by_work ON idempotency (task) WHERE digest <> '';
+-- An erasure also works without this index, so a role that doesn't own the table skips it.
+DO $$
+BEGIN
+    CREATE INDEX IF NOT EXISTS idempotency_by_work ON idempotency (task) WHERE digest <> '';
+EXCEPTION
+    WHEN insufficient_privilege THEN RAISE WARNING 'the index of idempotency keys by work was not created: %', SQLERRM;
+END
+$$;
 
 WITH task AS MATERIALIZED (
     SELECT id, masked(body) #> '{27,0}' AS above, (masked(body) #>> '{26,8}')::bigint AS parent
