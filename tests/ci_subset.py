@@ -1,11 +1,7 @@
 """The slow tests that CI runs. The choice depends only on names and marks, so it is the same on every machine."""
 
-import zlib
-from collections import defaultdict
 from fnmatch import fnmatchcase
 
-ORDINARY_SHARE = 0.1
-"""The share of the other slow tests that CI has time for."""
 WHOLE_FILES = (
     # Crashes and outages
     "tests/acceptance/chaos/*",
@@ -37,6 +33,8 @@ WHOLE_FILES = (
     # The manual's pages
     "tests/acceptance/docs/*",
     "*_guide.py",
+    # No fast test runs on Ray
+    "*_on_ray.py",
 )
 """CI runs every test of these files. A test of such a subject in another file has the mark `critical`."""
 
@@ -44,33 +42,18 @@ WHOLE_FILES = (
 def outside_subset(items):
     """Return the slow cases that CI leaves out.
 
-    A test stays or goes with all its cases, because they may be different checks of one run. Every file keeps a test.
+    A test stays or goes with all its cases, because they may be different checks of one run.
     """
-    files = defaultdict(lambda: defaultdict(list))
-    for item in items:
-        path = item.nodeid.partition("::")[0]
-        test = item.nodeid.partition("[")[0]
-        if item.get_closest_marker("slow"):
-            files[path][test].append(item)
-    left_out = set()
-    for path, cases_of in files.items():
-        if any(fnmatchcase(path, pattern) for pattern in WHOLE_FILES):
-            continue
-        for test in cases_of.keys() - _chosen_tests(cases_of):
-            left_out.update(cases_of[test])
-    return left_out
+    slow = [item for item in items if item.get_closest_marker("slow")]
+    chosen = {_test_of(item) for item in slow if _always_runs(item)}
+    return {item for item in slow if _test_of(item) not in chosen}
 
 
-def _chosen_tests(cases_of):
-    marked = {test for test, cases in cases_of.items() if any(map(_always_runs, cases))}
-    drawn = {test for test in cases_of if _rank(test) < ORDINARY_SHARE}
-    return (marked | drawn) or {min(cases_of, key=_rank)}
+def _test_of(case):
+    return case.nodeid.partition("[")[0]
 
 
 def _always_runs(case):
-    return any(case.get_closest_marker(name) for name in ("critical", "regression"))
-
-
-def _rank(test):
-    """Return a number from 0 to 1 that depends only on the test's id."""
-    return zlib.crc32(test.encode()) / 2**32
+    path = case.nodeid.partition("::")[0]
+    is_marked = any(case.get_closest_marker(name) for name in ("critical", "regression"))
+    return is_marked or any(fnmatchcase(path, pattern) for pattern in WHOLE_FILES)

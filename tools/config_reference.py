@@ -75,7 +75,8 @@ def schema() -> str:
     for table in _all_tables():
         node = _node(root, table)
         for key in table.keys:
-            default = {} if key.default in (None, msgspec.NODEFAULT) or table.variant else {"default": key.default}
+            has_default = key.default not in (None, msgspec.NODEFAULT, msgspec.UNSET) and not table.variant
+            default = {"default": key.default} if has_default else {}
             new = {"description": _text(key.description), **_schema(key), **default}
             old = node["properties"].setdefault(key.name, new)
             if "enum" in old:

@@ -71,6 +71,8 @@ async def test_a_client_of_a_running_scheduler_loads_nothing_that_its_contract_f
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows does not fork")
-@pytest.mark.parametrize("module", ["wsaios.bootstrap.wiring", "importlib.resources.readers"])
+@pytest.mark.parametrize(
+    "module", ["wsaios.bootstrap.wiring", "importlib.resources._adapters", "importlib.resources.readers"]
+)
 def test_a_child_that_is_forked_while_the_scheduler_is_imported_can_submit(tmp_path, module):
     run(tmp_path, FORK_DURING_THE_IMPORT, module)

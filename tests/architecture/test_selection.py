@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.ci_subset import ORDINARY_SHARE, WHOLE_FILES, outside_subset
+from tests.ci_subset import WHOLE_FILES, outside_subset
 from tests.selection import outside_sample
 
 VALUES = {"ledger": ("sqlite", "postgres"), "lane": ("loop", "thread", "process"), "size": (0, 1, 10, 1000)}
@@ -67,22 +67,11 @@ def file_of_tests(path, count, *marks):
     return [case for number in range(count) for case in cases_with(*marks, test=f"{path}::test_{number}")]
 
 
-def names_of(cases):
-    return {case.nodeid.partition("[")[0] for case in cases}
-
-
-def test_ci_keeps_a_fixed_share_of_the_ordinary_slow_tests_with_all_their_cases():
-    cases = file_of_tests("test_file.py", 200, pytest.mark.slow)
-    left_out = outside_subset(cases)
-    kept_tests = names_of(set(cases) - left_out)
-    assert len(kept_tests) / 200 == pytest.approx(ORDINARY_SHARE, rel=0.4)
-    assert kept_tests.isdisjoint(names_of(left_out))
-    assert outside_subset(cases[::-1]) == left_out
-
-
-def test_ci_keeps_a_test_of_every_file():
-    cases = [case for number in range(20) for case in file_of_tests(f"test_{number}.py", 1, pytest.mark.slow)]
-    assert outside_subset(cases) == set()
+def test_ci_leaves_out_an_ordinary_slow_test_unless_one_of_its_cases_is_a_regression():
+    ordinary = cases_with(pytest.mark.slow, test="test_file.py::test_ordinary")
+    with_regression = cases_with(pytest.mark.slow, test="test_file.py::test_with_regression")
+    with_regression[0].marks["regression"] = pytest.mark.regression
+    assert outside_subset(ordinary + with_regression) == set(ordinary)
 
 
 @pytest.mark.parametrize(

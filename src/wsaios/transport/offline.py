@@ -1,11 +1,11 @@
 """Client access to a ledger while no scheduler is running: direct reads, and temporary leadership for writes."""
 
 import asyncio
-import importlib.readers  # noqa: F401  # opening a ledger needs it, and a fork waits only for this module's imports
 import os
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from importlib.resources import files
 from typing import Any, NamedTuple
 
 from wsaios.bootstrap.ledgers import refuse_older_schema
@@ -27,6 +27,9 @@ from wsaios.scheduler.requests import (
 from wsaios.scheduler.service.futures import settle
 
 type Operation[A] = Callable[[Responder], Awaitable[A]]
+
+# Opening a ledger calls this, which imports more at its first call. A fork waits only for this module's imports.
+files("wsaios.ledger")
 
 
 class _Pending(NamedTuple):

@@ -38,7 +38,7 @@ def test_totals_match_the_results_after_a_kill_and_a_cap(folder):
         assert 0 < sum(line["state"] == "succeeded" for line in folder.lines("part.jsonl")) < ROWS
         assert len(service.requests) == paid
         done = folder.run(*RUN, **service.environment)
-    assert "1.8k tokens, cost 3.00" in done.err
+    assert "1.8k tokens, cost at least 3.00" in done.err, "the calls in flight at the kill may have been billed"
     assert len(folder.lines("r.jsonl")) == ROWS
     (total,) = json.loads(folder.run("usage", "--json").out)
     assert (total["model"], total["calls"], total["tokens"], total["cost"]) == ("small", ROWS, 9 * ROWS, 3.0)

@@ -62,7 +62,7 @@ def test_the_search_leaves_out_the_decision_records(site):
 def test_the_menu_shows_no_backticks(site):
     home = (site / "index.html").read_text(encoding="utf-8")
     titles = re.findall(r'<span class="md-ellipsis">\s*(.*?)\s*</span>', home, re.DOTALL)
-    assert "Set a budget and a rate limit" in titles
+    assert "Set a budget" in titles
     assert [title for title in titles if "`" in title] == []
 
 

@@ -33,7 +33,8 @@ class Price(msgspec.Struct, frozen=True):
     cache_write: _PerMillion | None = None
     reasoning: _PerMillion | None = None
     currency: Annotated[str, msgspec.Meta(pattern=r"^[A-Z]{3}\Z")] | None = None
-    long_cache_write: _PerMillion | None = None
+    # Unset, it stays out of the digest by which a command compares its configuration with that of the last release.
+    long_cache_write: _PerMillion | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def free(self) -> bool:
@@ -48,7 +49,7 @@ class Price(msgspec.Struct, frozen=True):
             self.input if self.cached_input is None else self.cached_input,
             self.input if self.cache_write is None else self.cache_write,
             self.output if self.reasoning is None else self.reasoning,
-            long_cache_write=self.long_cache_write,
+            long_cache_write=None if self.long_cache_write is msgspec.UNSET else self.long_cache_write,
         )
         return PriceList((PricePeriod((rates,)),), self.currency)
 

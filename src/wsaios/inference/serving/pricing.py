@@ -15,6 +15,7 @@ run on remote workers.
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from wsaios.config.file import Config
@@ -48,7 +49,7 @@ def own_price(name: str, model: ModelConfig, config: Config) -> Price | None:
     rules = [rules_of(known) for known in names]
     if price.cache_write is None and model.backend == OPENAI and any(rule.breakpoints for rule in rules):
         price = replace(price, cache_write=price.input * _CACHE_WRITE_FACTOR)
-    if price.long_cache_write is None and (factor := max(rule.long_cache_write_factor for rule in rules)):
+    if price.long_cache_write is UNSET and (factor := max(rule.long_cache_write_factor for rule in rules)):
         price = replace(price, long_cache_write=price.input * factor)
     return price
 
