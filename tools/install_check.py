@@ -198,7 +198,8 @@ def check_core(installation: Installation) -> None:
 
 def check_readme(installation: Installation, wheel: Path) -> None:
     """Run each README's first example with its own extras and no key. Then add the later extras, and run the rest."""
-    first_extras, later_extras = re.findall(r'\$ pip install "\.(\[.+\])"', ENGLISH.read_text(encoding="utf-8"))
+    installs = re.findall(r'\$ pip install "\.(\[.+\])"(.*)', ENGLISH.read_text(encoding="utf-8"))
+    (first_extras, _), (later_extras, _), (agent_extras, agent_packages) = installs
     installation.uv_pip("install", f"{wheel}{first_extras}", *APPLICATION)
     without_key = {name: value for name, value in installation.environment.items() if not name.startswith("OPENAI_")}
     check_examples(installation, [first_example(ENGLISH)], without_key)
@@ -209,8 +210,7 @@ def check_readme(installation: Installation, wheel: Path) -> None:
     later_blocks = [block for block in blocks(ENGLISH) if block != first_example(ENGLISH)]
     check_examples(installation, later_blocks, installation.environment)
     # The tests run the agent on a scripted model. Here it only has to find its libraries.
-    packages = re.findall(r"\$ pip install ([a-z-]+)", ENGLISH.read_text(encoding="utf-8"))
-    installation.uv_pip("install", *packages)
+    installation.uv_pip("install", f"{wheel}{agent_extras}", *agent_packages.split())
     installation.run("python", "-c", next(block.text for block in later_blocks if block.file == "support.py"))
 
 

@@ -69,7 +69,8 @@ def test_the_service_answers_calls_commands_and_clients_and_survives_a_kill(wind
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         assert http.get("/ui/", headers={"Connection": "close"}).is_success
         assert http.get("/ui/").is_success
-        assert "is in use by" in windows.run(*SERVE, status=2).stderr
+        with windows.started(*SERVE) as second:
+            assert "as a standby" in second.wait_for(r"serving .*\n")[0]
 
         submit = "import wsaios; t = wsaios.Client().submit('model/chat', {'prompt': 'Japan'}); print(t.id, t.result())"
         task, answer = windows.run("python", "-c", submit).stdout.split()
