@@ -11,6 +11,7 @@ WHOLE_FILES = (
     "tests/simulation/*",
     "*crash*",
     "*_failover.py",
+    "*_lost_commits.py",
     "*_faults.py",
     "*_kills.py",
     "*_recovery.py",
@@ -20,6 +21,9 @@ WHOLE_FILES = (
     "tests/acceptance/reruns/test_sequences.py",
     "tests/integration/scheduler/accounts/*",
     "tests/integration/batches/provider_batches/*",
+    "tests/integration/sdk/app_workers/test_beside_the_service.py",
+    "tests/integration/sdk/app_workers/test_undos.py",
+    "tests/integration/server/dashboard/test_what_runs.py",
     "*_caps.py",
     "*_quotas.py",
     "*_reuse.py",
@@ -55,5 +59,4 @@ def _test_of(case):
 
 def _always_runs(case):
     path = case.nodeid.partition("::")[0]
-    is_marked = any(case.get_closest_marker(name) for name in ("critical", "regression"))
-    return is_marked or any(fnmatchcase(path, pattern) for pattern in WHOLE_FILES)
+    return case.get_closest_marker("critical") is not None or any(fnmatchcase(path, pattern) for pattern in WHOLE_FILES)

@@ -67,11 +67,11 @@ def file_of_tests(path, count, *marks):
     return [case for number in range(count) for case in cases_with(*marks, test=f"{path}::test_{number}")]
 
 
-def test_ci_leaves_out_an_ordinary_slow_test_unless_one_of_its_cases_is_a_regression():
+def test_ci_leaves_out_an_ordinary_slow_test_unless_one_of_its_cases_is_critical():
     ordinary = cases_with(pytest.mark.slow, test="test_file.py::test_ordinary")
-    with_regression = cases_with(pytest.mark.slow, test="test_file.py::test_with_regression")
-    with_regression[0].marks["regression"] = pytest.mark.regression
-    assert outside_subset(ordinary + with_regression) == set(ordinary)
+    with_critical = cases_with(pytest.mark.slow, test="test_file.py::test_with_critical")
+    with_critical[0].marks["critical"] = pytest.mark.critical
+    assert outside_subset(ordinary + with_critical) == set(ordinary)
 
 
 @pytest.mark.parametrize(
@@ -79,11 +79,10 @@ def test_ci_leaves_out_an_ordinary_slow_test_unless_one_of_its_cases_is_a_regres
     [
         ("test_file.py", []),
         ("test_file.py", [pytest.mark.slow, pytest.mark.critical]),
-        ("test_file.py", [pytest.mark.slow, pytest.mark.regression]),
         ("tests/acceptance/crash/test_rounds.py", [pytest.mark.slow]),
     ],
 )
-def test_ci_keeps_every_test_that_is_fast_critical_or_a_regression(path, marks):
+def test_ci_keeps_every_test_that_is_fast_or_critical(path, marks):
     assert outside_subset(file_of_tests(path, 20, *marks)) == set()
 
 

@@ -280,6 +280,7 @@ def test_vectors_are_not_all_held_as_python_floats():
         finally:
             tracemalloc.stop()
 
+    peak_bytes(2)  # the first call imports modules, which would count too
     # A Python float in a list takes 32 bytes, an array 8, and its JSON text about 6.
     assert peak_bytes(300) / 300 < 1000 * 32
 
