@@ -2,11 +2,10 @@
 
 import sys
 
+from wsaios.sdk.app_workers.worker import main
+from wsaios.sdk.app_workers.worker_setup import TERMINAL_SIGNALS
 from wsaios.system import signals
 
 if __name__ == "__main__":
-    # Ctrl-C and a hang-up reach the whole process group, and the parent decides what they mean.
-    with signals.handling(lambda *_: None, *filter(None, (signals.INTERRUPT, signals.RELOAD))):
-        from wsaios.sdk.app_workers.worker import main
-
+    with signals.handling(lambda *_: None, *TERMINAL_SIGNALS):
         sys.exit(main(int(sys.argv[1])))

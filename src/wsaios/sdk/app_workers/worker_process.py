@@ -17,8 +17,8 @@ from wsaios.engines.remote.multiplex import lane_of, split_lane, with_lane
 from wsaios.engines.remote.stalls import LATE, OVERRUN_S, exit_notice, stall_notice
 from wsaios.kernel.ports.log import Log
 from wsaios.sdk.app_workers.relay import Relay
-from wsaios.sdk.app_workers.worker_setup import EXITING, REPLACE, TIME_LEFT, TO_PARENT, WorkerSetup
-from wsaios.system import processes
+from wsaios.sdk.app_workers.worker_setup import EXITING, REPLACE, TERMINAL_SIGNALS, TIME_LEFT, TO_PARENT, WorkerSetup
+from wsaios.system import processes, signals
 from wsaios.transport.unix.worker_messages import MessageStream
 
 _CHECK_S: Final = 0.25
@@ -87,7 +87,8 @@ class WorkerProcess:
         # With -P, a file of the application cannot hide a module that WSAIOS imports.
         command = [sys.executable, "-P", "-m", "wsaios.sdk.app_workers", str(descriptor)]
         folder = self._setup.application.folder
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, cwd=folder, pass_fds=(descriptor,))  # noqa: S603
+        with signals.blocked(*TERMINAL_SIGNALS):
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, cwd=folder, pass_fds=(descriptor,))  # noqa: S603
         if self._kill_at_s is not None:
             process.terminate()
         return process

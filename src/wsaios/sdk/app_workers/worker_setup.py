@@ -5,7 +5,10 @@ from typing import Final
 import msgspec
 
 from wsaios.sdk.app_workers.application import Application
+from wsaios.system import signals
 
+TERMINAL_SIGNALS: Final = tuple(filter(None, (signals.INTERRUPT, signals.RELOAD)))
+"""Ctrl-C and a hang-up reach the whole process group, and only the parent acts on them."""
 DRAINED: Final = 86
 """The exit status of a worker that was drained. A handler that ends the process is unlikely to choose it."""
 TO_PARENT: Final = ""

@@ -46,11 +46,22 @@ def handling(handler: Callable[[int, FrameType | None], None], *numbers: Signal)
     for number, earlier in before.items():
         keep(number, earlier)
     try:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, numbers)
         yield
     finally:
         for number, earlier in before.items():
             signal.signal(number, earlier)
             forget_handler(number)
+
+
+@contextmanager
+def blocked(*numbers: Signal) -> Iterator[None]:
+    """Block these signals in this thread. A program that it starts meanwhile gets them once it calls `handling`."""
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 def end_by(number: Signal) -> None:

@@ -52,6 +52,12 @@ def handling(handler: Callable[[int, FrameType | None], None], *numbers: Signal)
             signal.signal(number, earlier)
 
 
+@contextmanager
+def blocked(*_numbers: Signal) -> Iterator[None]:
+    """Do nothing, because Windows has no signal masks."""
+    yield
+
+
 def end_by(number: Signal) -> None:
     """End the process through the default action of a signal."""
     signal.signal(number, signal.SIG_DFL)

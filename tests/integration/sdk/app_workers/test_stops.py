@@ -11,8 +11,18 @@ from tests.integration.sdk.app_workers.helpers import TIMEOUT_S
 from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.process_groups import gone
+from tests.servers.wsaios_copy import ROOT
 
 pytestmark = pytest.mark.slow
+
+SIGNAL_AT_START = """
+import signal
+import sys
+
+if "wsaios.sdk.app_workers" in sys.orig_argv:
+    print("signalled", flush=True)
+    signal.raise_signal(signal.{name})
+"""
 
 
 @pytest.mark.critical
@@ -87,6 +97,18 @@ def test_a_call_that_outlasts_the_grace_period_is_queued_again(sqlite_site):
     assert {(status.state, status.attempt) for status in statuses} == {("ready", 0)}
     assert "failed" not in copy.output
     assert not has_crash(copy.output), copy.output
+
+
+@pytest.mark.regression
+@pytest.mark.parametrize("name", ["SIGINT", "SIGHUP"])
+def test_a_terminal_signal_does_not_end_a_worker_process_that_is_still_starting(sqlite_site, name):
+    hooks = sqlite_site.folder / "hooks"
+    hooks.mkdir()
+    (hooks / "sitecustomize.py").write_text(SIGNAL_AT_START.format(name=name))
+    copy = sqlite_site.copy(env={"PYTHONPATH": f"{hooks}{os.pathsep}{ROOT}"})
+    until(lambda: sqlite_site.client.workers().items or "has ended" in copy.output)
+    assert "signalled" in copy.output
+    assert "has ended" not in copy.output
 
 
 def test_a_drained_copy_finishes_its_calls_and_exits(sqlite_site):
