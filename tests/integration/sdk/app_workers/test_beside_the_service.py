@@ -1,9 +1,11 @@
 """`wsaios serve` on one ledger with workers, commands and other services."""
 
+import asyncio
 import itertools
 import re
 import signal
 from collections import Counter
+from contextlib import contextmanager
 
 import httpx
 import pytest
@@ -13,6 +15,8 @@ from tests.polling import until
 from tests.servers.output import has_crash
 from tests.servers.wsaios_copy import TIMEOUT_S
 from tests.servers.wsaios_serve import ADMIN_KEY
+from wsaios.batches.sharing.presence import APP_WORKER, presence_on
+from wsaios.ledger.location import locate
 
 pytestmark = pytest.mark.slow
 
@@ -51,6 +55,7 @@ COMMANDS = {
     "batch run": BATCH,
 }
 WORKERS = {"work", "serve --app"}
+NO_LEADER = "no scheduler leads the ledger, so no task runs"
 # A batch that a service has refused never runs, and two batches are no concern of the service.
 PAIRS = [
     pair
@@ -90,6 +95,18 @@ def chat(api):
 
 def wait_for_leader(api, kind):
     return until(lambda: api.get("/leader").json(), lambda leader: leader["kind"] == kind)
+
+
+@contextmanager
+def worker_standing_by(site):
+    """Hold the lock by which a worker shows that it stands by, but never take the ledger."""
+    presence = presence_on(site.url)
+    with asyncio.Runner() as runner:
+        try:
+            runner.run(presence.hold(APP_WORKER))
+            yield
+        finally:
+            runner.run(presence.close())
 
 
 def call_counts(site):
@@ -154,7 +171,7 @@ def test_a_service_gives_way_to_a_worker_and_never_takes_the_ledger_back(site, u
 
     worker.kill()
     wait_for_leader(api, "none")
-    service.wait_for("no scheduler leads the ledger, so no task runs")
+    service.wait_for(NO_LEADER)
     refused = chat(api)
     assert refused.status_code == 503
     assert "no scheduler leads the ledger" in refused.json()["error"]["message"]
@@ -162,6 +179,39 @@ def test_a_service_gives_way_to_a_worker_and_never_takes_the_ledger_back(site, u
     for path in ("/overview", "/attention", "/triggers", "/goals", "/limits", "/policy", "/workers", "/alerts"):
         assert api.get(path).status_code == 200, path
     assert api.get("/leader").json()["kind"] == "none"
+
+
+@pytest.mark.regression
+def test_a_service_warns_once_each_time_that_the_last_worker_has_gone(site):
+    service = start(site, *COMMANDS["serve"])
+    api = api_of(site, service)
+    with worker_standing_by(site):
+        wait_for_leader(api, "none")
+        assert NO_LEADER not in service.output
+    service.wait_for("the worker has ended")
+
+    # A killed worker releases its locks one by one, so the ledger can be free while it still holds this one.
+    with worker_standing_by(site):
+        worker = start(site, *COMMANDS["work"])
+        wait_for_leader(api, "scheduler")
+        worker.kill()
+        wait_for_leader(api, "none")
+        assert service.output.count(NO_LEADER) == 1
+    service.wait_for("'worker of hasty:scheduler' has ended")
+    assert service.output.count(NO_LEADER) == 2
+
+
+@pytest.mark.regression
+def test_a_service_warns_although_the_leaders_name_went_before_its_lock(sqlite_site):
+    service = start(sqlite_site, *COMMANDS["serve"])
+    api = api_of(sqlite_site, service)
+    worker = start(sqlite_site, *COMMANDS["work"])
+    wait_for_leader(api, "scheduler")
+    # It looks like this while the threads of a killed leader are still ending.
+    locate(sqlite_site.url).lock.write_bytes(b"")
+    wait_for_leader(api, "none")
+    worker.kill()
+    service.wait_for("'worker of hasty:scheduler' has ended")
 
 
 @pytest.mark.sample(1)
