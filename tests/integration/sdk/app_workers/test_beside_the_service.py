@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import re
 import signal
+import time
 from collections import Counter
 from contextlib import contextmanager
 
@@ -17,6 +18,7 @@ from tests.servers.wsaios_copy import TIMEOUT_S
 from tests.servers.wsaios_serve import ADMIN_KEY
 from wsaios.batches.sharing.presence import APP_WORKER, presence_on
 from wsaios.ledger.location import locate
+from wsaios.sdk.embedded.standby import POLL_S
 
 pytestmark = pytest.mark.slow
 
@@ -109,6 +111,11 @@ def worker_standing_by(site):
             runner.run(presence.close())
 
 
+def warnings_after_more_polls(service):
+    time.sleep(3 * POLL_S)
+    return service.output.count(NO_LEADER)
+
+
 def call_counts(site):
     return Counter(name for name, _ in site.calls(""))
 
@@ -187,7 +194,7 @@ def test_a_service_warns_once_each_time_that_the_last_worker_has_gone(site):
     api = api_of(site, service)
     with worker_standing_by(site):
         wait_for_leader(api, "none")
-        assert NO_LEADER not in service.output
+        assert warnings_after_more_polls(service) == 0
     service.wait_for("the worker has ended")
 
     # A killed worker releases its locks one by one, so the ledger can be free while it still holds this one.
@@ -196,9 +203,9 @@ def test_a_service_warns_once_each_time_that_the_last_worker_has_gone(site):
         wait_for_leader(api, "scheduler")
         worker.kill()
         wait_for_leader(api, "none")
-        assert service.output.count(NO_LEADER) == 1
+        assert warnings_after_more_polls(service) == 1
     service.wait_for("'worker of hasty:scheduler' has ended")
-    assert service.output.count(NO_LEADER) == 2
+    assert warnings_after_more_polls(service) == 2
 
 
 @pytest.mark.regression
