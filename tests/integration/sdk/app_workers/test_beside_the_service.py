@@ -219,6 +219,7 @@ def test_a_service_warns_although_the_leaders_name_went_before_its_lock(sqlite_s
     wait_for_leader(api, "none")
     worker.kill()
     service.wait_for("'worker of hasty:scheduler' has ended")
+    assert warnings_after_more_polls(service) == 1
 
 
 @pytest.mark.sample(1)
