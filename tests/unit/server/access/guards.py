@@ -18,7 +18,7 @@ class Guarded:
         self.forwarded = []
         self.overview = SimpleNamespace(live={}, runs={}, size_bytes=0)
         self.batch = Batch(1, BatchState.STAGING, "echo", "a", 0)
-        status = SimpleNamespace(tenant="a", ended={"succeeded": 4, "failed": 2, "cancelled": 1})
+        status = SimpleNamespace(tenant="a", handler="echo", ended={"succeeded": 4, "failed": 2, "cancelled": 1})
         self.answers = {
             requests.OverviewOf: self.overview,
             requests.AddGoal: {"id": "goal"},

@@ -46,6 +46,19 @@ async def test_a_signal_and_a_workflow_are_attributed_to_the_credential():
     assert msgspec.json.decode(publication.definition)["imports"] is False
 
 
+@pytest.mark.parametrize("kind", ["task", "batch"])
+async def test_a_replay_is_refused_like_a_submission_if_the_service_lacks_its_model(kind):
+    server = Guarded()
+    replay = requests.ActOn("replay", Scope(kind, 1), "")
+    status = server.answers[requests.StatusOf]
+    status.handler = "model/other"
+    with pytest.raises(UnknownHandler, match="model/other"):
+        await server.checked(replay)
+    assert not server.received(requests.ActOn)
+    for status.handler in ("model/chat", "jobs:imported_for_a_trigger"):
+        assert await server.checked(replay) == replay
+
+
 async def test_a_caller_cannot_ask_for_the_answers_of_an_unregistered_model():
     checked = await Guarded().checked(requests.AnsweredRequests("model/chat", [], fingerprints=("other",)))
     assert checked.fingerprints == ()
