@@ -29,6 +29,7 @@ class Job:
         self.day = "Monday"
         self.options = ()
         self.waits = False
+        self.first_steps = [{"id": "tidy", "handler": "tidying:tidy"}]
         self.last_steps = []
         self.write("checks.py", CHECK)
         self.write("tidying.py", TIDY.format("old"))
@@ -38,7 +39,7 @@ class Job:
 
     def words(self):
         steps = [
-            {"id": "tidy", "handler": "tidying:tidy"},
+            *map(dict, self.first_steps),
             {"id": "topic", "model": "chat", "args": {"prompt": "topic"}},
             {"id": "rows", "model": "chat", "foreach": "['row']", "prompt": "{item}"},
             {"id": "draft", "model": "chat", "args": {"prompt": "draft"}},
@@ -159,10 +160,18 @@ OUTCOMES = {
     "leaves it paused, and exits with 75": (1, "to start a new run, add --fresh"),
     "starts a new run": (2, ""),
     "starts a new run, and names the paused one": (2, "{run} stays paused"),
-    "asks for `workflow retry` or `--fresh`": (1, "would repeat 'tidy', which `wsaios workflow retry {run}"),
+    "asks for `workflow retry` or `--fresh`": (
+        1,
+        "'tidy' has already done; to carry on, run `wsaios workflow retry {run}",
+    ),
+    "asks for `workflow retry --latest` or `--fresh`": (1, "run `wsaios workflow retry {run} --latest`"),
     "starts a new run, and suggests `reuse: true`": (2, "add `reuse: true`"),
 }
-EXIT_STATUSES = {"leaves it paused, and exits with 75": [75], "asks for `workflow retry` or `--fresh`": [2]}
+EXIT_STATUSES = {
+    "leaves it paused, and exits with 75": [75],
+    "asks for `workflow retry` or `--fresh`": [2],
+    "asks for `workflow retry --latest` or `--fresh`": [2],
+}
 # The earlier run, what the command changes, what it then does, and the answers that are kept or reused.
 SITUATIONS = [
     ("paused by Ctrl-C", "no change", "continues it", "all"),
@@ -187,8 +196,8 @@ SITUATIONS = [
     ("failed", "no change", "asks for `workflow retry` or `--fresh`", "all"),
     ("failed", "`--fresh`", "starts a new run", "none"),
     ("failed", "another input", "starts a new run", "`foreach`"),
-    ("failed", "a changed definition", "starts a new run", "all"),
-    ("failed", "an edit to the failed step's file", "starts a new run", "all"),
+    ("failed", "a changed definition", "asks for `workflow retry --latest` or `--fresh`", "all"),
+    ("failed", "an edit to the failed step's file", "asks for `workflow retry` or `--fresh`", "all"),
     ("failed", "an edit to the failed step's file, and another input", "starts a new run", "all"),
     ("failed", "an edit to a finished step's file", "asks for `workflow retry` or `--fresh`", "all"),
     ("succeeded", "a changed definition", "starts a new run, and suggests `reuse: true`", "none"),
@@ -234,8 +243,17 @@ def test_a_failed_run_names_the_option_with_which_a_corrected_input_pays_nothing
     assert job.terminal.bought == ["topic", "row", "draft"]
 
 
+def test_a_corrected_function_reuses_the_answers_of_a_run_that_had_no_effect(job):
+    job.first_steps = []
+    job.fail()
+    job.edit_check()
+    job.succeed()
+    assert job.terminal.bought == ["topic", "row", "draft", "title", "teaser"]
+
+
 @pytest.mark.regression
 def test_a_correction_that_fails_too_does_not_pass_its_draft_to_later_nights(job):
+    job.first_steps = []
     job.fail()
     job.change_definition()
     job.fail()
@@ -257,11 +275,12 @@ def test_a_child_workflow_of_a_failed_night_passes_on_only_its_rows(job):
 
 @pytest.mark.regression
 def test_a_run_without_a_record_counts_as_unchanged(job):
+    job.first_steps = []
     job.write("rejected", "")
     run = job.client.run_workflow(job.terminal.folder / job.words()[2], input={"day": job.day})
     job.terminal.run("workflow", "run", run.id, status=1)
     job.edit_check()
-    assert "the same command has failed before" in job.terminal.run(*job.words(), status=2).err
+    assert "the same command has failed before" in job.terminal.run(*job.words()).err
 
 
 @pytest.mark.regression

@@ -6,6 +6,7 @@ from typing import Any
 from wsaios.kernel.message import option
 from wsaios.kernel.ports.events import OnlyState, Replayed, Scope
 from wsaios.kernel.reports.views import amount
+from wsaios.kernel.retry_choice import PASS_KEEP_STEPS, with_answers
 from wsaios.scheduler.requests import ActOn
 
 
@@ -34,5 +35,4 @@ def skipped_notes(replayed: Replayed) -> Iterator[str]:
 def went_on_note(count: int) -> str:
     """Say that a replay has skipped so many functions that went on after their failure, and how to replay them."""
     cause = f"skipped {amount(count, 'task')} that went on to further steps after the failure, such as a refund"
-    keep = "; to carry on, pass " + option("keep_steps", value=True)
-    return cause + keep + "; to start over, replay each by id with " + option("from_step")
+    return with_answers(cause, carry_on=PASS_KEEP_STEPS, start_over="replay each by id with " + option("from_step"))

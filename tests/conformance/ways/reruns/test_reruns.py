@@ -7,11 +7,13 @@ from tests.conformance.ways.reruns.ways import NIGHT, TABLE
 pytestmark = pytest.mark.slow
 
 BACKFILLS = ("backfill_of_task", "backfill_of_run")
-NEW_WORK = (*BACKFILLS, "repeated_workflow_command")
+NEW_WORK = (*BACKFILLS, "repeated_workflow_command", "workflow_command_after_another_order")
 WORKFLOW_RETRIES = ("retry_of_steps", "retry_of_function", "retry_of_elements", "retry_of_child_run")
 NEW_WORK_ASKS = {
     **dict.fromkeys(BACKFILLS, "retry.*failed=.skip.*failed=.restart"),
-    "repeated_workflow_command": "repeat 'child/reserve'.*workflow retry.*--fresh",
+    "repeated_workflow_command": "repeat what 'child/reserve'.*workflow retry.*--fresh",
+    "corrected_workflow_command": "repeat what 'reserve'.*publish.*workflow retry .* --latest.*--fresh",
+    "workflow_command_after_another_order": "repeat what 'reserve'.*workflow retry.*--fresh",
 }
 ASKS_NOTHING = {
     "automatic_retry": "nobody is there to answer",
@@ -54,7 +56,7 @@ def test_an_undone_effect_is_not_skipped(way, failed_booking):
 
 
 @TABLE.promise(
-    holds=["task_replay", "retry_failed", *WORKFLOW_RETRIES],
+    holds=["task_replay", "retry_failed", "corrected_workflow_command", *WORKFLOW_RETRIES],
     not_applicable=ASKS_NOTHING | dict.fromkeys(NEW_WORK, "it leaves carrying on to a retry"),
 )
 def test_it_carries_on_if_the_user_says_so(way, failed_booking):
@@ -64,7 +66,10 @@ def test_it_carries_on_if_the_user_says_so(way, failed_booking):
 
 
 @TABLE.promise(
-    holds=["task_replay", "retry_of_steps", "retry_of_function", "retry_of_elements", *NEW_WORK],
+    holds=[
+        *("task_replay", "retry_of_steps", "retry_of_function", "retry_of_elements"),
+        *("corrected_workflow_command", *NEW_WORK),
+    ],
     not_applicable={
         **ASKS_NOTHING,
         "retry_failed": "a row starts over through task_replay",

@@ -139,18 +139,50 @@ class RetryOfChildRun(RetryOfSteps):
 
 class RepeatedWorkflowCommand(RetryOfChildRun):
     def fail(self):
-        definition = {
+        self.definition = {
             "name": f"order_{self.folder.name}",
             "input": {"order": {"type": "string"}},
             "steps": self.steps(),
         }
-        (self.folder / "flow.json").write_text(json.dumps(definition))
-        self._again(None)
+        self._run("--input", "order=A1")
 
     def _again(self, answer):
-        finished = self.command("workflow", "run", "flow.json", "--input", "order=A1", *(["--fresh"] if answer else []))
+        self._run("--input", "order=A1", *(["--fresh"] if answer else []))
+
+    def _run(self, *flags):
+        (self.folder / "flow.json").write_text(json.dumps(self.definition))
+        finished = self.command("workflow", "run", "flow.json", *flags)
         if finished.returncode == 2:
             raise errors.NotPossible("repeat", "the run", "failed", finished.stderr)
+
+
+class CorrectedWorkflowCommand(RepeatedWorkflowCommand):
+    """It has no input, and its user gives the failed step more time."""
+
+    def fail(self):
+        self.definition = {"name": f"order_{self.folder.name}", "steps": app.steps(str(self.folder), self.releases)}
+        self._run()
+
+    def _again(self, answer):
+        self.definition["steps"][1]["timeout_s"] = TIMEOUT_S
+        if answer == "carry on":
+            (failed,) = [run for run in self.client.runs(["failed"]) if run.workflow == self.definition["name"]]
+            self.client.publish(self.definition)
+            self.command("workflow", "retry", failed.id, "--latest", "--keep-steps")
+        else:
+            self._run(*(["--fresh"] if answer else []))
+
+
+class WorkflowCommandAfterAnotherOrder(RepeatedWorkflowCommand):
+    """A run with another input succeeds between the failure and the repetition."""
+
+    def steps(self):
+        return [step | {"when": step.get("when", "input.order == 'A1'")} for step in RetryOfSteps.steps(self)]
+
+    def fail(self):
+        super().fail()
+        self._run("--input", "order=B2")
+        assert self.client.runs(limit=1)[0].state == "succeeded"
 
 
 class BackfillOfTask(Way):
@@ -194,6 +226,8 @@ WAYS = {
     "retry_of_elements": RetryOfElements,
     "retry_of_child_run": RetryOfChildRun,
     "repeated_workflow_command": RepeatedWorkflowCommand,
+    "corrected_workflow_command": CorrectedWorkflowCommand,
+    "workflow_command_after_another_order": WorkflowCommandAfterAnotherOrder,
     "backfill_of_task": BackfillOfTask,
     "backfill_of_run": BackfillOfRun,
     "regenerate": Regenerate,

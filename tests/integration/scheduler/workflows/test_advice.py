@@ -67,7 +67,7 @@ def test_a_repeated_command_names_the_function_that_every_retry_starts_over(tmp_
     shell = shell_with(tmp_path, fails, {"id": "order", "handler": "jobs:order", "depends_on": ["reply"]})
     (tmp_path / "template").touch()
     shell("run", "flow.json", status=1)
-    assert "would avoid, except for the durable functions of 'order'" in shell("run", "flow.json", status=1)
+    assert "which starts the durable functions of 'order' over" in shell("run", "flow.json", status=1)
 
 
 @pytest.mark.slow

@@ -23,7 +23,7 @@ from wsaios.kernel.ids import IdRange, encode, of_ledger
 from wsaios.kernel.models.cascade import is_held
 from wsaios.kernel.ports.events import Act, OnlyState, Replayed, Scope, Token
 from wsaios.kernel.ports.ledger import BatchById, ById, EndedAfter, LiveAfter, QueryResult
-from wsaios.kernel.retry_choice import choice_hint
+from wsaios.kernel.retry_choice import PASS_KEEP_STEPS, Rerun, pass_from_step
 from wsaios.kernel.states import ENDED, State
 from wsaios.kernel.tasks.parked import Parked
 from wsaios.kernel.tasks.task import Batch, BatchState, Failure, Flag, Outcome, Task, lane_of
@@ -419,8 +419,8 @@ class TaskControl:
             if _has_unmet_dependencies(outcome):
                 hint = "some of its dependencies had not succeeded; submit it again"
             self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
-        elif went_on_after_failure(outcome) and not (event.keep_steps or event.scope.from_steps):
-            hint = choice_hint("it went on to further steps after its failure, which may have undone earlier ones")
+        elif (rerun := _rerun_of(outcome)).needs_answer and not (event.keep_steps or event.scope.from_steps):
+            hint = rerun.question(carry_on=PASS_KEEP_STEPS, start_over=pass_from_step())
             self._table.reply(event.token, error=NotPossible("replay", encode(outcome.id), "failed", hint))
         else:
             if outcome.body.durable is not None:
@@ -617,7 +617,7 @@ class TaskControl:
                 continue
             if sweep.skips_lost and may_repeat_lost(outcome):
                 sweep.skipped_lost += 1
-            elif sweep.skips_went_on and went_on_after_failure(outcome):
+            elif sweep.skips_went_on and _rerun_of(outcome).needs_answer:
                 sweep.skipped_went_on += 1
             else:
                 self.replay(outcome, keep_steps=sweep.keep_steps, accepted_us=sweep.accepted_us)
@@ -680,6 +680,11 @@ def has_changed_step(outcome: Outcome) -> bool:
 def went_on_after_failure(outcome: Outcome) -> bool:
     """Return whether a function ran further steps after its failure, such as a refund."""
     return outcome.state == State.FAILED and outcome.body.durable is not None and outcome.body.durable.went_on
+
+
+def _rerun_of(outcome: Outcome) -> Rerun:
+    """Describe the replay of a task, which keeps all stored steps."""
+    return Rerun(went_on_to="further steps" if went_on_after_failure(outcome) else "")
 
 
 def _parent_of(outcome: Outcome) -> int:

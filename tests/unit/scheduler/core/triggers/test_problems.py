@@ -266,7 +266,7 @@ def test_a_backfill_asks_about_a_failed_night_that_has_left_the_history(kind):
         night.finish_one()
     night.restart()
     period = ("2023-11-14", "2023-11-15")
-    assert f"retry '{failed}' instead" in str(night.backfill(*period))
+    assert f"repeat what '{failed}' has already done; to carry on, retry" in str(night.backfill(*period))
     assert len(night.backfill(*period, dry_run=True, failed="restart")) == 2
     previewed = night.backfill(*period, dry_run=True)
     assert [moment(at_us).day for at_us in previewed] == [14]
