@@ -49,7 +49,6 @@ class Cron:
             InvalidInput: the expression is malformed or never matches.
         """
         expression = _text("cron", expression, "be an expression such as '0 3 * * *'")
-        self.expression = expression
         self._fields = _ALIASES.get(expression.strip().lower(), expression)
         self.zone = zone
         try:

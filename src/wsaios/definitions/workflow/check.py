@@ -67,22 +67,12 @@ def check_text(
     findings = Findings()
     text = _decoded(data, findings)
     with gc_paused(len(data)):
-        plan = None if findings else _checked(text, form, findings, language, handlers, find)
+        read = read_json if form == "json" else read_yaml
+        value = None if findings else read(text, findings)
+        plan = None if value is None and findings else check_value(value, findings, language, handlers, find)
         if plan is None or findings:
             raise InvalidDefinition(source, _flaws(text, source, form, findings))
     return plan
-
-
-def _checked(
-    text: str,
-    form: Format,
-    findings: Findings,
-    language: Expressions,
-    handlers: Collection[str] | None,
-    find: Find | None,
-) -> WorkflowPlan | None:
-    value = (read_json if form == "json" else read_yaml)(text, findings)
-    return None if value is None and findings else check_value(value, findings, language, handlers, find)
 
 
 def check_value(

@@ -11,6 +11,7 @@ Path = tuple[str | int, ...]
 MAX_FINDINGS: Final = 1_000
 _COMPARED: Final = 1_000
 _SUGGESTED: Final = 20
+_MAX_QUOTED_CHARS: Final = 80
 
 
 class TextSpan(NamedTuple):
@@ -58,3 +59,9 @@ class Findings(list[Finding]):
             return ""
         near = (candidate for candidate in known if abs(len(candidate) - len(name)) <= 3)  # noqa: PLR2004  # plausible typos only
         return next(iter(get_close_matches(name, list(islice(near, _COMPARED)), 1)), "")
+
+
+def quoted(value: object) -> str:
+    """Return the `repr` of a value for a finding's message, cut to about one line."""
+    text = repr(value)
+    return text if len(text) <= _MAX_QUOTED_CHARS else f"{text[: _MAX_QUOTED_CHARS - 1]}…"

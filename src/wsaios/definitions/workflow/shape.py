@@ -5,7 +5,7 @@ from itertools import islice
 from typing import Any, Final, NoReturn, Protocol
 
 from wsaios.definitions.workflow.definition import WORK
-from wsaios.definitions.workflow.finding import MAX_FINDINGS, Finding, Findings, Path
+from wsaios.definitions.workflow.finding import MAX_FINDINGS, Finding, Findings, Path, quoted
 from wsaios.definitions.workflow.schema import NAME, REQUIRES, SCHEMA, STEP_ID
 from wsaios.kernel.codec.json_errors import json_type_name
 from wsaios.kernel.errors import MissingExtra
@@ -183,19 +183,14 @@ def _explain(kind: str, error: Any, value: Any) -> str:
         options = (
             ", ".join(map(str, error.kind.options)) if kind == "enum" else f"{', '.join(_TYPES)} or a list of them"
         )
-        return f"must be one of {options}, not {_short(value)}"
+        return f"must be one of {options}, not {quoted(value)}"
     if kind == "pattern":
-        return f"{_PATTERNS[error.kind.pattern]}, not {_short(value)}"
+        return f"{_PATTERNS[error.kind.pattern]}, not {quoted(value)}"
     return "contains a duplicate element" if kind == "uniqueItems" else str(error.message)
 
 
 def _type_name(value: Any) -> str:
     return {"an array": "a list", "an object": "a mapping"}.get(name := json_type_name(value), name)
-
-
-def _short(value: Any) -> str:
-    text = repr(value)
-    return text if len(text) <= 80 else f"{text[:79]}…"  # noqa: PLR2004  # about one line
 
 
 def _describe(path: Path, document: Any) -> str:

@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from wsaios.kernel.costs.accounts import lineage_in
+from wsaios.kernel.graphs import reachable
 from wsaios.kernel.ids import encode
 from wsaios.kernel.tasks.stage import queues
 from wsaios.kernel.tasks.task import MODEL, Batch, Flag, Task
@@ -122,7 +123,7 @@ class KeptKeys:
             holders = list(self._holders())
             awaited = self._keys_awaited_by(holders)
             for key in queued:
-                blockers = _reachable(awaited, key)
+                blockers = {key} | reachable([key], lambda held: awaited.get(held, ()))
                 for task_id, held, _ in holders:
                     if held in blockers or _ANY_KEY in blockers:
                         for name in self._names_by_parent.get(task_id, set()) & self._names_by_key[key]:
@@ -197,17 +198,6 @@ class KeptKeys:
 
 def _name_of(work: Task | Batch) -> str:
     return encode(work.id, "batch" if isinstance(work, Batch) else "task")
-
-
-def _reachable(awaited: dict[str, set[str]], key: str) -> set[str]:
-    """Return a key, those that its holders may wait for, those that their holders may wait for, and so on."""
-    found = {key}
-    left = [key]
-    while left:
-        further = awaited.get(left.pop(), set()) - found
-        found |= further
-        left += further
-    return found
 
 
 def _remove[K](index: dict[K, set[str]], key: K, name: str) -> None:

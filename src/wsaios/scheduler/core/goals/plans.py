@@ -4,7 +4,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import pairwise
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 import msgspec
 
@@ -77,13 +77,6 @@ def index_record(goal: str, cycle: Cycle, work_id: str) -> RecordChange:
     return RecordChange(CYCLE_IDS, work_id, msgspec.json.encode(CycleRef(goal, cycle.number)))
 
 
-class PlanListener(Protocol):
-    """What the plans need of the goal loop."""
-
-    def work_ended(self, goal: str) -> None:
-        """Note that a goal's plan has no work left."""
-
-
 class Plans:
     """Runs at most one plan per goal.
 
@@ -102,7 +95,7 @@ class Plans:
         runs: Runs,
         workflows: PlanCache,
         state: States,
-        listener: PlanListener,
+        work_ended: Callable[[str], None],
     ) -> None:
         self._table = table
         self._admission = admission
@@ -110,7 +103,7 @@ class Plans:
         self._runs = runs
         self._state = state
         self.workflows = workflows
-        self._listener = listener
+        self._work_ended = work_ended
         self.by_goal: dict[str, GoalPlan] = {}
         self._by_work_id: dict[int, GoalPlan] = {}
         # The effects of the commit under construction, and how many of their finished tasks and runs were processed.
@@ -290,7 +283,7 @@ class Plans:
         plan.ended_us = self._table.now_us
         plan.cycle.error = error[:_MAX_ERROR_CHARS]
         self.store(plan)
-        self._listener.work_ended(plan.goal)
+        self._work_ended(plan.goal)
 
     def store(self, plan: GoalPlan) -> None:
         """Add a plan to the commit."""

@@ -403,25 +403,9 @@ class TaskControl:
         """Replay a task that was named by its id, or reply with the reason why it cannot be replayed."""
         if self._is_deleted(outcome):
             self._table.reply(event.token, error=UnknownTask(encode(outcome.id)))
-        elif outcome.body.step is not None:
-            name = encode(outcome.id)
-            run_id, _, _ = outcome.body.step
-            run = encode(run_id, "run")
-            hint = f"it belongs to a workflow step; retry the run: {run}"
-            self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
-        elif parent := _parent_of(outcome):
-            name = encode(outcome.id)
-            hint = f"it is a step of a durable function; replay that: {encode(parent)}"
-            self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
-        elif outcome.state not in _REPLAYABLE or _has_unmet_dependencies(outcome):
-            name = encode(outcome.id)
-            hint = "only failed, lost and cancelled tasks can be replayed"
-            if _has_unmet_dependencies(outcome):
-                hint = "some of its dependencies had not succeeded; submit it again"
-            self._table.reply(event.token, error=NotPossible("replay", name, State(outcome.state).word, hint))
-        elif (rerun := _rerun_of(outcome)).needs_answer and not (event.keep_steps or event.scope.from_steps):
-            hint = rerun.question(carry_on=PASS_KEEP_STEPS, start_over=pass_from_step())
-            self._table.reply(event.token, error=NotPossible("replay", encode(outcome.id), "failed", hint))
+        elif hint := _why_not_replayable(outcome) or _open_question(outcome, event):
+            error = NotPossible("replay", encode(outcome.id), State(outcome.state).word, hint)
+            self._table.reply(event.token, error=error)
         else:
             if outcome.body.durable is not None:
                 outcome.body.durable.renew_keys(event.renewed_keys)
@@ -654,7 +638,28 @@ class TaskControl:
 
 def may_replay(outcome: Outcome) -> bool:
     """Return whether a finished task can be replayed by its id."""
-    return outcome.state in _REPLAYABLE and not (outcome.body.is_step or _has_unmet_dependencies(outcome))
+    return not _why_not_replayable(outcome)
+
+
+def _why_not_replayable(outcome: Outcome) -> str:
+    """Say why a finished task can't be replayed by itself; empty if it can."""
+    body = outcome.body
+    if body.step is not None:
+        run_id, _, _ = body.step
+        return f"it belongs to a workflow step; retry the run: {encode(run_id, 'run')}"
+    if body.durable is not None and body.durable.parent:
+        return f"it is a step of a durable function; replay that: {encode(body.durable.parent)}"
+    if body.dependencies_left > 0:
+        return "some of its dependencies had not succeeded; submit it again"
+    return "" if outcome.state in _REPLAYABLE else "only failed, lost and cancelled tasks can be replayed"
+
+
+def _open_question(outcome: Outcome, event: Act) -> str:
+    """Return what the user must decide before a task is replayed; empty if nothing, or if the request says it."""
+    rerun = _rerun_of(outcome)
+    if event.keep_steps or event.scope.from_steps or not rerun.needs_answer:
+        return ""
+    return rerun.question(carry_on=PASS_KEEP_STEPS, start_over=pass_from_step())
 
 
 def may_have_left_undos(outcome: Outcome) -> bool:
@@ -687,28 +692,9 @@ def _rerun_of(outcome: Outcome) -> Rerun:
     return Rerun(went_on_to="further steps" if went_on_after_failure(outcome) else "")
 
 
-def _parent_of(outcome: Outcome) -> int:
-    """Return the id of the durable function of which this task is a step, or 0."""
-    return 0 if outcome.body.durable is None else outcome.body.durable.parent
-
-
 def _sweep_may_replay(outcome: Outcome) -> bool:
-    """Return whether a sweep may replay this task.
-
-    It may not if the task belongs to a workflow run or a durable function, which is retried as a unit, if its
-    dependencies had not succeeded, or if a full stage queue dropped it.
-    """
-    return (
-        outcome.body.step is None
-        and not _parent_of(outcome)
-        and not _has_unmet_dependencies(outcome)
-        and not (outcome.body.reason or "").startswith(DROPPED)
-    )
-
-
-def _has_unmet_dependencies(outcome: Outcome) -> bool:
-    """Return whether a task finished before all its dependencies had succeeded."""
-    return outcome.body.dependencies_left > 0
+    """Return whether a sweep may replay this task. It leaves out those that a full stage queue has dropped."""
+    return may_replay(outcome) and not (outcome.body.reason or "").startswith(DROPPED)
 
 
 def replayed_since(task: Task, at_us: int) -> bool:

@@ -23,6 +23,7 @@ from wsaios.definitions.workflow.batches import Draft
 from wsaios.definitions.workflow.definition import Definition, Step, handler_of
 from wsaios.kernel.batches.batch_definition import put_definition
 from wsaios.kernel.batches.reuse import Sources
+from wsaios.kernel.graphs import reachable
 from wsaios.kernel.storage.cli_work import CommandOptions
 
 _MAX_SIBLINGS: Final = 100
@@ -75,13 +76,8 @@ def withheld_runs(definition: Definition, step: Step, command: CommandOptions) -
 def _foreach_and_dependencies(definition: Definition) -> set[str]:
     """Return the ids of the `foreach` steps, and of all steps on which one of them depends."""
     parents = {step.id: step.depends_on for step in definition.steps}
-    to_visit = [step.id for step in definition.steps if step.foreach]
-    reached: set[str] = set()
-    while to_visit:
-        if (step_id := to_visit.pop()) not in reached:
-            reached.add(step_id)
-            to_visit += parents[step_id]
-    return reached
+    loops = {step.id for step in definition.steps if step.foreach}
+    return loops | reachable(loops, parents.__getitem__)
 
 
 def _sibling_batches(definition: Definition, step: Step) -> tuple[str, ...]:

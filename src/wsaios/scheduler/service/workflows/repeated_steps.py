@@ -12,7 +12,7 @@ from wsaios.kernel.errors import UnknownWorkflow
 from wsaios.kernel.tasks.task import MODEL
 from wsaios.kernel.workflows.run import EARLIER_CHILDREN, NewRun, StepRow, StepState
 from wsaios.scheduler.core.workflows.recovery import UNSUCCESSFUL, state_of
-from wsaios.scheduler.core.workflows.retries import reachable, rows_to_keep
+from wsaios.scheduler.core.workflows.retries import rows_to_keep
 from wsaios.scheduler.expressions.outline import Outline, Outlines
 from wsaios.scheduler.service.workflows.stored_runs import StoredRuns
 from wsaios.scheduler.service.workflows.versions import VersionService
@@ -39,9 +39,9 @@ class RetriedRun:
         self._rerun = {step_id for step_id, _ in lost}
         failed = {old.index[step_id] for (step_id, _), state in lost.items() if state in UNSUCCESSFUL}
         kept_ids = {step_id for (step_id, _), state in staying.items() if state == StepState.SUCCEEDED}
-        after_failure = _with_effects(old, succeeded) & reachable(old.children, failed)
-        undone = _with_effects(old, kept_ids) & reachable(old.parents, after_failure)
-        after_undone = reachable(old.children, undone)
+        after_failure = _with_effects(old, succeeded) & old.descendants(failed)
+        undone = _with_effects(old, kept_ids) & old.ancestors(after_failure)
+        after_undone = old.descendants(undone)
         self.went_on = {old.steps[number].id for number in after_failure & after_undone}
         self.first_undone = {old.steps[number].id for number in undone - after_undone}
 
