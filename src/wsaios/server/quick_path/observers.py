@@ -32,10 +32,13 @@ class Observers:
         """Return whether no middleware and no tracer has to see any submission."""
         return self._traces is None and "opentelemetry.sdk" not in sys.modules and self._is_uninstrumented()
 
-    def may_skip_app(self, scope: asgi.Scope, submission: Submission) -> bool:
-        """Return whether nothing has to see this submission. If it is not sampled, pass that decision to its task."""
+    def may_skip_app(self, scope: asgi.Scope, submission: Submission, is_first: bool) -> bool:  # noqa: FBT001  # a callback
+        """Return whether nothing has to see this submission. If it is not sampled, pass that decision to its task.
+
+        Without traces, the answer for the first submission of a turn holds for the others.
+        """
         if self._traces is None:
-            return self.are_absent()
+            return not is_first or self.are_absent()
         trace = self._traces.draw_trace(scope["headers"]) if self._is_uninstrumented() else None
         if trace is None:
             return False

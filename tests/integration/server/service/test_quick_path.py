@@ -8,6 +8,7 @@ import struct
 import threading
 import weakref
 from functools import partial
+from types import ModuleType
 
 import pytest
 
@@ -21,6 +22,7 @@ from wsaios.scheduler.runtime.loop import Loop
 from wsaios.scheduler.service.submit import Limits
 from wsaios.server import http_connections, slow_clients
 from wsaios.server.access import gate
+from wsaios.server.quick_path import observers
 from wsaios.server.quick_path.protocol import QuickProtocol
 
 BODY_WAIT = "wsaios.server.quick_path.protocol._BODY_WAIT_S"
@@ -330,3 +332,13 @@ async def test_a_connection_that_is_reset_is_freed(tmp_path, readers, is_answere
         connection.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_linger)
         connection.writer.transport.abort()
         await eventually(is_freed)
+
+
+async def test_a_tracer_that_is_imported_later_sees_every_submission_of_a_turn(tmp_path, quick_turns, monkeypatch):
+    async with service(tmp_path) as running, running.listener.listening():
+        requests = [request(task(number)) for number in range(4)]
+        await running.ask_together(requests)
+        assert sum(quick_turns) == 4
+        monkeypatch.setitem(observers.sys.modules, "elasticapm", ModuleType("elasticapm"))
+        assert [response.status for response in await running.ask_together(requests)] == [201] * 4
+        assert sum(quick_turns) == 4
