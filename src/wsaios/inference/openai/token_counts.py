@@ -6,6 +6,7 @@ from wsaios.kernel.ports.model import ModelOutput
 
 BY_MODEL: Final = "by_model"
 """The field of ``usage`` in which we pass on the counts of Anthropic's iterations, each with its ``model``."""
+_TOOL_USE: Final = "server_tool_use"
 _DETAILS: Final = (
     "prompt_tokens_details",
     "completion_tokens_details",
@@ -82,14 +83,14 @@ def counted(value: Any, finish_reason: str | None, usage: object, service_tier: 
         long_cache_write_tokens=by_kind.get("stored_for_long", 0),
         stated_cost_usd=cost,
         by_model=_by_model(usage[BY_MODEL]) if BY_MODEL in usage else (),
-        hosted_calls=_web_searches(usage),
+        hosted_calls=_web_searches(usage[_TOOL_USE]) if _TOOL_USE in usage else (),
         us_only=usage.get("inference_geo") == "us",
     )
 
 
-def _web_searches(usage: dict[str, Any]) -> tuple[str, ...]:
+def _web_searches(tool_use: object) -> tuple[str, ...]:
     """Return the searches that Anthropic has counted."""
-    match usage.get("server_tool_use"):
+    match tool_use:
         case {"web_search_requests": int(searches)}:
             return ("web_search",) * min(searches, _MAX_SEARCHES)
     return ()

@@ -53,19 +53,22 @@ def consulted_models(given: ModelInput) -> list[str]:
 def asked_fees(given: ModelInput) -> dict[str, bool]:
     """Return the fees that a request may incur, each with whether the answer will say how often."""
     params = given.params
+    fees = {"audio": False} if _has_audio(given) else {}
+    if not params and given.request is None:
+        return fees
     reported = _REPORTED_TOOLS if is_responses(given) else {"web_search"}
-    fees = {name: _plain(name) in reported for name in _tools_of(given) if name not in _TOOLS_WITHOUT_FEE}
+    fees |= {name: _plain(name) in reported for name in _tools_of(given) if name not in _TOOLS_WITHOUT_FEE}
     if any(params.get(name) not in (None, False) for name in _SEARCH_PARAMS):
         fees["web_search"] = False
     if isinstance(modalities := params.get("modalities"), list):
         fees |= {str(modality): False for modality in modalities if modality != "text"}
-    if _has_audio(given):
-        fees["audio"] = False
     return fees
 
 
 def due_fees(asked: Mapping[str, bool], answer: ModelOutput) -> tuple[str, ...]:
     """Return the name of a fee for each time that it is due. One whose uses are not reported is due once."""
+    if not asked and not answer.hosted_calls:
+        return ()
     variants = {_plain(name): name for name in asked}
     calls = [variants.get(name, name) for name in answer.hosted_calls if name in _REPORTED_TOOLS]
     return (*calls, *(name for name, is_reported in asked.items() if not is_reported and name not in calls))

@@ -131,6 +131,8 @@ class Spend(msgspec.Struct, frozen=True, array_like=True, gc=False):
     models: tuple[str, ...] = ()
 
     def __add__(self, later: Spend) -> Spend:
+        if self is NOTHING:
+            return later
         return Spend(
             self.calls + later.calls,
             self.input_tokens + later.input_tokens,
