@@ -62,11 +62,17 @@ class TextCursor(msgspec.Struct, frozen=True, array_like=True):
 
 
 class TextPage(msgspec.Struct, frozen=True, array_like=True):
-    """What follows a cursor. The last page has the `state` in which the task ended, or `UNKNOWN_TASK`."""
+    """What follows a cursor. The last page has the `state` in which the task ended, or `UNKNOWN_TASK`.
+
+    Attributes:
+        written: The calls and notes that a followed turn has written (true) or deleted (false) since the cursor's
+            `revision`, by the ends of their keys. None if another of its records may have changed too.
+    """
 
     cursor: TextCursor
     pieces: list[TextPiece] = []
     state: str = ""
+    written: dict[str, bool] | None = None
 
 
 class UnreadText:
@@ -76,11 +82,13 @@ class UnreadText:
         self.cursor = cursor
         self._pieces: dict[str, TextPiece] = {}
         self._state = ""
+        self._written: dict[str, bool] | None = {}
 
     def add(self, page: TextPage) -> None:
         """Add the page that follows `cursor`."""
         self.cursor = page.cursor
         self._state = page.state
+        self._written = None if self._written is None or page.written is None else self._written | page.written
         for piece in page.pieces:
             earlier = self._pieces.get(piece.name)
             if earlier is None or piece.restart:
@@ -90,8 +98,9 @@ class UnreadText:
 
     def take(self) -> TextPage:
         """Return what was added since the last call."""
-        page = TextPage(self.cursor, list(self._pieces.values()), self._state)
+        page = TextPage(self.cursor, list(self._pieces.values()), self._state, self._written)
         self._pieces.clear()
+        self._written = {}
         return page
 
 

@@ -121,7 +121,7 @@ class TextReaders:
     async def pages(self, task: int, *, follows_turn: bool = False) -> AsyncGenerator[TextPage]:
         """Yield a task's text from its beginning until the task ends, and an empty page at least every few seconds.
 
-        With `follows_turn`, read the stored turn whenever a page's ``cursor.revision`` differs from the last one. The
+        With `follows_turn`, a page's ``cursor.revision`` differs from the last one whenever the turn has changed. The
         pages then also have the model's reasoning, in parts whose names end with `REASONING`.
 
         Raises:

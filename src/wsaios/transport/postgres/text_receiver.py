@@ -85,7 +85,7 @@ class _Subscription:
                 before = stream.unread.cursor
                 positions = before.positions | page.cursor.positions
                 after = TextCursor(before.task, positions, page.cursor.leader, page.cursor.revision)
-                stream.add(TextPage(after, page.pieces, page.state))
+                stream.add(TextPage(after, page.pieces, page.state, page.written))
             self.partial_push.clear()
 
 

@@ -86,4 +86,4 @@ class TextSender:
 def _changes(before: TextCursor, page: TextPage) -> TextPage:
     after = page.cursor
     moved = {name: position for name, position in after.positions.items() if before.positions.get(name) != position}
-    return TextPage(TextCursor(0, moved, after.leader, after.revision), page.pieces, page.state)
+    return TextPage(TextCursor(0, moved, after.leader, after.revision), page.pieces, page.state, page.written)

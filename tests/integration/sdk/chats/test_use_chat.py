@@ -14,7 +14,7 @@ from tests.integration.sdk.chats import shop
 from tests.integration.sdk.chats.browser import PATH, Browser, summary
 from tests.polling import eventually
 from tests.servers.streaming_service import BREAK, streaming_service
-from wsaios import Client, Context, Scheduler, errors
+from wsaios import AsyncClient, Client, Context, Scheduler, errors
 from wsaios.clients import async_http_client, durable, step
 from wsaios.kernel.chats import records
 from wsaios.scheduler.service.chats.reading import ChatReader
@@ -466,6 +466,34 @@ async def test_an_idle_stream_says_why_and_does_not_read_the_turn_again(tmp_path
     assert b'"waiting":"time"' in b"".join(received)
     assert received[-10:] == [b":\n\n"] * 10
     assert len(readings) <= 3
+
+
+async def test_a_stream_reads_each_call_a_few_times_however_long_its_turn_is(on_each_database, url, monkeypatch):
+    has_arrived = asyncio.Event()
+
+    async def look_up_slowly(context: Context, chat: str) -> str:
+        with durable(context, conversation=chat):
+            for number in range(20):
+                has_arrived.clear()
+                await shop.look_up(f"A{number}")
+                await has_arrived.wait()
+        return "Done"
+
+    on_each_database.add_handler("slow", look_up_slowly)
+    decoded = []
+    decode_call = records._decode_call  # noqa: SLF001  # every reading passes it
+    monkeypatch.setattr(records, "_decode_call", lambda data: decoded.append(1) or decode_call(data))
+    async with AsyncClient(url) as client:
+        browser = Browser(client.chat("slow", "T-1"))
+        await browser.send("Hi")
+        for count in range(1, 21):
+            await browser.read(["tool-look_up input-available"] * count)
+            has_arrived.set()
+        await browser.read()
+        # Reading the whole turn after each call would take 210.
+        assert len(decoded) < 120
+        assert "reset-step" not in kinds(browser)
+        assert (await browser.load())[1] == browser.message
 
 
 async def test_a_blocking_client_serves_a_browser_without_blocking_the_loop(scheduler, tmp_path):

@@ -32,7 +32,7 @@ LOWEST_ROLES = {
         ActOn AnsweredRequests ArgumentsOf BatchAbort BatchDefinitionOf BatchFind BatchLookUp BatchOpen
         BatchResume BatchRows BatchSeal EditedFilesOf EmitEvent GoalFeedback HandlerOf LockAct PutBlob RunStart
         SearchTasks SignalOn SignalTask StoreRunTexts StoreTexts StoredTextsOf SubmitOne TaskLogs WrittenFilesOf
-        RunDefinition SearchRuns TaskTranscript ChatTurns ReadChatFile SendMessage StopChat AnnotateChat
+        RunDefinition SearchRuns TaskTranscript ChatTurns ReadChatFile SendMessage StopChat AnnotateChat TurnRecords
     """,
     "operator": """
         AddGoal BackfillTrigger BatchDefine BatchDelete CancelBackfill DeclareTrigger GoalAct PublishOn RouteOn RunCap
@@ -65,6 +65,7 @@ OTHER_ID_FIELDS = {
     "ListTriggers": [("name", "trigger")],
     "PublishedOf": [("name", "workflow")],
     "ReadChatFile": [("task", "turn")],
+    "TurnRecords": [("task", "turn")],
     "AnnotateChat": [("task", "turn")],
     "RouteOn": [("name", "workflow")],
     "RunDefinition": [("version", "version")],

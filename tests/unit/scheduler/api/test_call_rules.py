@@ -26,6 +26,7 @@ FILTERS = {
     (requests.ListWaits, "task"),
     (requests.ReadChatFile, "task"),
     (requests.SignalOn, "run"),
+    (requests.TurnRecords, "task"),
 }
 """These fields only narrow a request that is restricted to the tenant anyway."""
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from hashlib import blake2b
+from itertools import takewhile
+from operator import eq
 from typing import Any
 
 import msgspec
@@ -25,16 +27,20 @@ class BrowserMessage:
         self.digests = list(digests)
         self._tool_states = dict(tool_states or {})
         self._growing: UiPart | None = None
+        self._stored: list[UiPart] = []
 
     def update(self, parts: list[UiPart], previews: list[UiPart]) -> Iterator[Chunk]:
         """Yield the chunks after which the browser has these stored parts, followed by the previews."""
         wanted = parts + previews
-        if not self._is_start_of(wanted):
+        unchanged = sum(takewhile(bool, map(eq, self._stored, parts, strict=False)))
+        self._stored = parts
+        if not self._is_start_of(wanted, unchanged):
+            unchanged = 0
             self.digests = []
             self._tool_states = {}
             self._growing = None
             yield {"type": "reset-step"}
-        for index, part in enumerate(wanted):
+        for index, part in enumerate(wanted[unchanged:], unchanged):
             is_new = index >= len(self.digests)
             may_grow = bool(previews) and index == len(wanted) - 1
             if "toolCallId" in part:
@@ -44,9 +50,9 @@ class BrowserMessage:
             if is_new and not may_grow:
                 self.digests.append(_digest_of(part))
 
-    def _is_start_of(self, wanted: list[UiPart]) -> bool:
+    def _is_start_of(self, wanted: list[UiPart], unchanged: int) -> bool:
         count = len(self.digests)
-        if list(map(_digest_of, wanted[:count])) != self.digests:
+        if list(map(_digest_of, wanted[unchanged:count])) != self.digests[unchanged:]:
             return False
         if self._growing is None:
             return True

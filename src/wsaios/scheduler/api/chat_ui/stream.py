@@ -1,7 +1,6 @@
 """Follow a turn, as the Server-Sent Events of a UI message stream."""
 
 import asyncio
-import time
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing, suppress
 from typing import Final
@@ -12,15 +11,14 @@ from wsaios.kernel.chats.turns import OPEN, ChatTurn
 from wsaios.kernel.errors import UnknownTask
 from wsaios.kernel.ids import encode
 from wsaios.scheduler.api.chat_ui.chunks import BrowserMessage, Chunk
-from wsaios.scheduler.api.chat_ui.view import View, error_text, has_question, metadata_of
+from wsaios.scheduler.api.chat_ui.followed_turn import FollowedTurn
+from wsaios.scheduler.api.chat_ui.view import Settled, View, error_text, has_question, metadata_of
 from wsaios.scheduler.api.chats import ChatAddress, turn_of
 
 HEADERS: Final = {"x-vercel-ai-ui-message-stream": "v1", "X-Accel-Buffering": "no", "Cache-Control": "no-store"}
 DIGESTS: Final = "digests"
 """The key in a message's metadata that tells the stream after an approval which parts the browser has."""
 _FINISHING_POLL_S: Final = 0.5
-_GAP_PER_PART_S: Final = 0.004
-"""Spaces the readings of a turn by its size, so that following a long turn takes a bounded share of a core."""
 _KEEP_ALIVE: Final = b":\n\n"
 _ABORT: Final[Chunk] = {"type": "abort"}
 
@@ -33,11 +31,12 @@ async def turn_events(
     ending = _ABORT
     metadata: Chunk = {}
     viewed = None
+    settled: Settled = {}
     async with aclosing(_snapshots(chat, task)) as snapshots:
         async for turn, live in snapshots:
             if turn is not viewed:
                 viewed = turn
-                parts = view.parts(turn, answers)
+                parts = view.parts(turn, answers, settled)
             asks = has_question(parts)
             chunks = list(browser.update(parts, [] if asks else view.previews(turn, live)))
             if metadata_of(turn) != metadata:
@@ -60,8 +59,8 @@ async def turn_events(
 async def _snapshots(chat: ChatAddress, task: int) -> AsyncGenerator[tuple[ChatTurn, Mapping[str, str]]]:
     """Yield a turn with its live texts whenever either changes, and every few seconds, for as long as it exists.
 
-    The turn is only read again after a change. `ChatTurn.waiting` can change without one, as when a model call joins a
-    queue, so there is one more reading once the turn has gone quiet.
+    `ChatTurn.waiting` can change while the turn doesn't, as when a model call joins a queue, so there is one more
+    reading once the turn has gone quiet.
     """
     turn = await turn_of(chat.ask, chat.tenant, chat.name, task)
     if turn is None:
@@ -70,7 +69,7 @@ async def _snapshots(chat: ChatAddress, task: int) -> AsyncGenerator[tuple[ChatT
     live: dict[str, str] = {}
     revision = None
     was_quiet = False
-    read_s = time.monotonic()
+    followed = FollowedTurn(chat, task)
     async with aclosing(chat.texts.pages(task, follows_turn=True)) as pages:
         with suppress(UnknownTask):
             async for page in pages:
@@ -78,12 +77,9 @@ async def _snapshots(chat: ChatAddress, task: int) -> AsyncGenerator[tuple[ChatT
                     live[piece.name] = piece.text if piece.restart else live.get(piece.name, "") + piece.text
                 has_changed = bool(page.state) or page.cursor.revision != revision
                 is_quiet = not (has_changed or page.pieces)
-                has_stopped_waiting = bool(page.pieces) and turn.waiting is not None
-                if has_changed or has_stopped_waiting or (is_quiet and not was_quiet):
-                    if not page.state:
-                        await asyncio.sleep(read_s + len(turn.parts) * _GAP_PER_PART_S - time.monotonic())
-                    read_s = time.monotonic()
-                    turn = await turn_of(chat.ask, chat.tenant, chat.name, task)
+                checks_waiting = not was_quiet if is_quiet else turn.waiting is not None
+                if has_changed or checks_waiting:
+                    turn = await followed.read(turn, page, with_children=checks_waiting)
                     if turn is None:
                         return
                 revision = page.cursor.revision

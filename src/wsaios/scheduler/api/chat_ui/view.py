@@ -13,6 +13,8 @@ from wsaios.kernel.costs.usage import QUOTA_USED_UP
 from wsaios.kernel.tasks.live_text import REASONING
 
 UiPart = dict[str, Any]
+Settled = dict[str, tuple[ToolCall, UiPart]]
+"""The calls with a known outcome and their parts, by id. A stream keeps them, so that it makes each part only once."""
 MESSAGE_ID: Final = "message_id"
 """The key in a turn's metadata of the id that the browser gave its message."""
 RUNNING: Final = "input-available"
@@ -65,15 +67,19 @@ class View:
         if turn.text:
             parts.append({"type": "text", "text": turn.text})
         yield {"id": message_id_of(turn), "role": "user", "parts": parts}
-        yield {"id": turn.task, "role": "assistant", "parts": self.parts(turn, {}), "metadata": metadata_of(turn)}
+        yield {"id": turn.task, "role": "assistant", "parts": self.parts(turn, {}, {}), "metadata": metadata_of(turn)}
 
-    def parts(self, turn: ChatTurn, answers: Mapping[str, bool]) -> list[UiPart]:
+    def parts(self, turn: ChatTurn, answers: Mapping[str, bool], settled: Settled) -> list[UiPart]:
         """Return the stored parts of a turn. `answers` has the approvals that this browser has answered, by call."""
         parts: list[UiPart] = []
         unsettled = _unsettled_calls(turn)
         for part in turn.parts:
-            if isinstance(part, ToolCall):
-                parts.append(self._call(part, answers, is_settled=part.id not in unsettled))
+            if isinstance(part, ToolCall) and part.id in unsettled:
+                parts.append(self._call(part, answers, is_settled=False))
+            elif isinstance(part, ToolCall):
+                if part.id not in settled or settled[part.id][0] is not part:
+                    settled[part.id] = part, self._call(part, answers, is_settled=True)
+                parts.append(settled[part.id][1])
             elif isinstance(part, Text):
                 parts.append({"type": "text", "text": part.text})
             elif self.reasoning:

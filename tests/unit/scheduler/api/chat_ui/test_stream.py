@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from tests.unit.kernel.chats.turns import START
-from wsaios.kernel.chats.turns import ChatTurn, Text, TurnPage
+from wsaios.kernel.chats.turns import ChatTurn, TurnPage
 from wsaios.kernel.ids import encode
 from wsaios.kernel.reports.views import Why
 from wsaios.kernel.tasks.live_text import TextCursor, TextPage, TextPiece
@@ -50,27 +50,3 @@ async def test_a_turn_is_read_after_a_change_and_once_it_has_gone_quiet(is_waiti
         pass
 
     assert " ".join(events) == expected
-
-
-@pytest.mark.parametrize("part_count, waits_s", [(0, [0, 0]), (500, [2, 2])])
-async def test_a_long_turn_is_read_less_often_but_its_end_at_once(monkeypatch, part_count, waits_s):
-    waits = []
-    turn = ChatTurn(encode(7), "Hi", [], START, parts=[Text("word")] * part_count)
-
-    async def ask(request):
-        return msgspec.json.encode(TurnPage([turn], None))
-
-    async def pages(task, *, follows_turn):
-        for name in ("quiet", "change", "end"):
-            yield PAGES[name]
-
-    async def sleep(seconds):
-        waits.append(seconds)
-
-    monkeypatch.setattr("wsaios.scheduler.api.chat_ui.stream.asyncio", SimpleNamespace(sleep=sleep))
-    monkeypatch.setattr("wsaios.scheduler.api.chat_ui.stream.time", SimpleNamespace(monotonic=lambda: 0))
-    chat = ChatAddress(ask, SimpleNamespace(pages=pages), "", "T-1", "", {})
-    async for _ in turn_events(chat, 7, View(), BrowserMessage(), {}):
-        pass
-
-    assert waits == waits_s

@@ -18,7 +18,7 @@ def call(state, call_id="1", tool="pay", **fields):
 
 
 def parts_of(view, *calls, state="open", answers=None):
-    return view.parts(turn(state=state, calls=list(calls), parts=list(calls)), answers or {})
+    return view.parts(turn(state=state, calls=list(calls), parts=list(calls)), answers or {}, {})
 
 
 def text(words, kind="text"):
@@ -56,7 +56,7 @@ def test_a_call_runs_for_as_long_as_its_stopped_or_replaced_turn_is_finishing():
     stopped = turn(state="cancelled", calls=calls, parts=calls, is_finishing=True)
 
     for shown in (stopped, turn(state="open", parts=calls, replaced=[stopped])):
-        states = [part["state"] for part in View(approve=["pay"]).parts(shown, {})]
+        states = [part["state"] for part in View(approve=["pay"]).parts(shown, {}, {})]
         assert states == ["input-available", "output-error", "output-available"]
         assert metadata_of(shown)["asked"] == []
     assert metadata_of(turn(state="open", calls=calls))["asked"] == ["2"]
@@ -84,7 +84,7 @@ def test_a_call_that_no_model_has_read_runs_until_its_turn_ends(state, while_ope
 
     assert parts_of(view, call(state))[0]["state"] == while_open
     assert parts_of(view, call(state), state="failed")[0]["state"] == afterwards
-    assert view.parts(turn(state="open", parts=[call(state)]), {})[0]["state"] == afterwards
+    assert view.parts(turn(state="open", parts=[call(state)]), {}, {})[0]["state"] == afterwards
 
 
 def test_only_the_browsers_own_approvals_are_requested_and_they_hide_running_calls():
@@ -105,7 +105,11 @@ def test_previews_give_way_to_stored_parts_and_reasoning_is_private(reasoning):
     parts = [Reasoning("Hm", "0", "first"), Text("Wait", "0", "first"), Text("Reply")]
     live = {"first": "Wait", f"first{REASONING}": "Hm", "empty": "", f"step{REASONING}": "So", "step": "A", "": "B"}
 
-    assert view.parts(turn(parts=parts), {}) == [*[text("Hm", "reasoning")] * reasoning, text("Wait"), text("Reply")]
+    assert view.parts(turn(parts=parts), {}, {}) == [
+        *[text("Hm", "reasoning")] * reasoning,
+        text("Wait"),
+        text("Reply"),
+    ]
     assert view.previews(turn(state="open", parts=[*parts, call("begun")]), live) == [
         *[text("So", "reasoning")] * reasoning,
         text("A"),
