@@ -22,6 +22,12 @@ const isOpen = (message) => message?.role === "assistant" && (message.metadata?.
 // A tool that has begun goes on after Stop.
 const mayChange = (message) => isOpen(message) || has(message, "input-available");
 
+/** Return the draft after the server has refused `sent`. What the customer has typed since is kept too. */
+function restored(sent, now) {
+  if (sent.editedId) return { ...sent, aside: now.aside ?? now };
+  return now.text ? { ...sent, text: `${sent.text} ${now.text}`, id: now.id } : sent;
+}
+
 /** Return stored messages, or null if the server can't be reached. */
 function load(query = "") {
   const reading = fetch(api + query).then((response) => (response.ok ? response.json() : null));
@@ -85,7 +91,7 @@ function Chat({ stored }) {
     await chat.stop(); // only closes the stream
     undo.current = () => {
       chat.setMessages(chat.messages);
-      if (sent) setDraft((now) => (now.text ? { ...sent, text: `${sent.text} ${now.text}`, id: now.id } : sent));
+      if (sent) setDraft((now) => restored(sent, now));
       setProblem((refusal) => refusal || "That was not sent. Please try again.");
     };
     log.current.scrollTop = 0;
@@ -96,12 +102,14 @@ function Chat({ stored }) {
     event.preventDefault();
     const { id, text, files, editedId } = draft;
     const parts = [...files, { type: "text", text }];
-    setDraft(EMPTY);
+    setDraft(draft.aside ?? EMPTY);
     begin(() => chat.sendMessage({ id: editedId ?? id, parts, messageId: editedId }), draft);
   }
 
+  /** Put a message into the form. A new one that is being typed is set aside until the edit is sent or cancelled. */
   function edit({ id, parts }) {
-    change({ editedId: id, text: parts.find(isTextUIPart)?.text ?? "", files: parts.filter(isFileUIPart) });
+    const text = parts.find(isTextUIPart)?.text ?? "";
+    change({ editedId: id, text, files: parts.filter(isFileUIPart), aside: draft.aside ?? draft });
     field.current.focus();
   }
 
@@ -134,7 +142,7 @@ function Chat({ stored }) {
         {draft.editedId && (
           <p>
             You are editing a message. Sending replaces it and all that follows.{" "}
-            <button type="button" onClick={() => setDraft(EMPTY)}>
+            <button type="button" onClick={() => setDraft(draft.aside)}>
               Cancel
             </button>
           </p>

@@ -234,22 +234,31 @@ def test_the_customer_can_answer_an_approval_above_later_messages(page, chat):
     shows(page, "Done", position=1)
 
 
-def test_editing_is_visible_can_be_cancelled_and_keeps_the_files(page, chat):
+def test_editing_is_visible_can_be_cancelled_and_keeps_the_files_and_the_draft(page, chat):
     chat.send("First", files=[("a.pdf", shop.PDF)]).result(TIMEOUT_S)
     page.reload()
     edit = page.get_by_role("button", name="Edit").first
+    page.get_by_label("Message").fill("Draft")
     edit.click()
     expect(page.get_by_text("You are editing a message")).to_be_visible()
     expect(page.get_by_label("Message")).to_be_focused()
     press(page, "Cancel")
+    expect(page.get_by_label("Message")).to_have_value("Draft")
     say(page, "Second")
     assert texts_of(chat) == ["First", "Second"]
 
+    page.get_by_label("Message").fill("Draft")
+    page.get_by_role("button", name="Edit").last.click()
     edit.click()
+    page.route("**/api/chat/*", lambda route: route.abort(), times=1)
     send(page, "Edited")
+    expect(page.get_by_role("alert")).to_contain_text("That was not sent")
+    expect(page.get_by_label("Message")).to_have_value("Edited")
+    press(page, "Send")
     (turn,) = until(chat.turns, lambda turns: len(turns) == 1)
     assert (turn.text, turn.files[0].name) == ("Edited", "a.pdf")
     expect(page.get_by_text("You are editing a message")).to_be_hidden()
+    expect(page.get_by_label("Message")).to_have_value("Draft")
 
 
 def test_regenerating_in_a_deleted_chat_is_refused(page, chat):
