@@ -1,6 +1,6 @@
 """Find the stored answers that a library has rejected. A retry of the task would only replay them."""
 
-from collections.abc import Iterator
+from wsaios.engines.invoke.durable.errors import causes
 
 
 def rejected_steps(error: BaseException, answer_ids: dict[str, object]) -> list[str]:
@@ -8,7 +8,7 @@ def rejected_steps(error: BaseException, answer_ids: dict[str, object]) -> list[
 
     Any other exception leaves the answers alone, because they are paid for and may be right.
     """
-    rejected = [getattr(answer, "id", None) for cause in _causes(error, set()) for answer in _answers_in(cause)]
+    rejected = [getattr(answer, "id", None) for cause in causes(error) for answer in _answers_in(cause)]
     steps = []
     # Some servers give all answers the same id. The latest ones are then meant.
     for name, answer_id in reversed(answer_ids.items()):
@@ -25,12 +25,3 @@ def _answers_in(error: BaseException) -> list[object]:
         return []
     answers = [getattr(attempt, "completion", None) for attempt in attributes.get("failed_attempts") or ()]
     return [answer for answer in answers or [attributes["last_completion"]] if answer is not None]
-
-
-def _causes(error: BaseException | None, seen: set[int]) -> Iterator[BaseException]:
-    if error is not None and id(error) not in seen:
-        seen.add(id(error))
-        yield error
-        members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-        for cause in (error.__cause__ or error.__context__, *members):
-            yield from _causes(cause, seen)

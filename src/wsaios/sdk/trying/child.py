@@ -63,11 +63,9 @@ def _exit_with_parent() -> None:
 
 def try_in_process(scheduler: Scheduler, plan: Plan, report: Report) -> None:
     """Try the chats of a scheduler's ledger. That is opened only for reading, and closed before any handler runs."""
-    registry = view_of(scheduler).registry
-    registry.require([plan.handler, plan.judge and MODEL + plan.judge])
     if plan.out is not None:
         refuse_file_of(scheduler.url, Path(plan.out), option("out"))
-    copies = read_sample(scheduler.url, plan, registry.specs)
+    copies = read_sample(scheduler.url, plan, view_of(scheduler).registry.specs)
     params = {MODEL + name: model.params or {} for name, model in declared_models(scheduler).items()}
     rules = Try(plan.allow, plan.fresh_reads, params)
     TRIES.append(rules)

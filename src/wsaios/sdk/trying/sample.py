@@ -1,12 +1,10 @@
 """Draw the turns to try from the real ledger, and read all that their copies need."""
 
 import random
-import sys
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from datetime import datetime
-from itertools import groupby, islice
-from typing import Final
+from itertools import islice
 
 import msgspec
 
@@ -21,14 +19,12 @@ from wsaios.kernel.functions.durable import STEPS, StepRecord, decode_step, pref
 from wsaios.kernel.functions.step_names import OPEN_TURNS
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.message import option
-from wsaios.kernel.ports.ledger import Reads, RecordsBetween, RecordsByKey, RecordsUnder
+from wsaios.kernel.ports.ledger import Reads, RecordsByKey, RecordsUnder
 from wsaios.kernel.storage.blobs import CHUNKS
 from wsaios.kernel.storage.chunks import chunk_keys, tenant_key
 from wsaios.kernel.storage.record import Record, RecordChange
 from wsaios.sdk.admin.maintenance import reading_of
 from wsaios.sdk.trying.messages import Plan
-
-_PAGE: Final = 1000
 
 
 @dataclass
@@ -51,7 +47,8 @@ class Copy:
 def read_sample(ledger: str, plan: Plan, handlers: Container[str]) -> list[Copy]:
     """Return one turn from each of some random chats. A chat's turns aren't independent, as the interval needs."""
     with reading_of(ledger) as reads:
-        chats = [chat for chat in _chats(reads) if plan.tenant in {"", chat.tenant}]
+        index = reads.asked(RecordsUnder(records.INDEX, (plan.tenant and tenant_key(plan.tenant),), 0)).records
+        chats = [msgspec.json.decode(record.value, type=ChatEntry) for record in index]
         own = [chat for chat in chats if plan.handler or chat.handler in handlers]
         if chats and not own:
             names = ", ".join(sorted({chat.handler for chat in chats}))
@@ -63,20 +60,12 @@ def read_sample(ledger: str, plan: Plan, handlers: Container[str]) -> list[Copy]
     return copies
 
 
-def _chats(reads: Reads) -> Iterator[ChatEntry]:
-    low = ""
-    high = chr(sys.maxunicode)
-    while page := reads.asked(RecordsBetween(records.INDEX, low, high, _PAGE, descending=False, now_us=0)).records:
-        yield from (msgspec.json.decode(record.value, type=ChatEntry) for record in page)
-        low = page[-1].key + "\0"
-
-
 def _copy_of(reads: Reads, chat: ChatEntry, plan: Plan) -> Copy | None:
     """Return a random one of the chat's turns that match, if there is any."""
     if plan.turns.since is not None and chat.last_sent_at < plan.turns.since:
         return None
     prefix = records.chat_prefix(chat.tenant, chat.name)
-    stored = _by_turn(reads.asked(RecordsUnder(records.CHATS, (prefix,), 0)).records)
+    stored = records.by_turn(reads.asked(RecordsUnder(records.CHATS, (prefix,), 0)).records)
     turns = [records.turn_in(parts) for parts in stored]
     annotations = reads.asked(RecordsByKey(records.CHAT_METADATA, (prefix,), 0)).records
     chat_fields = decode_fields(annotations[0].value) if annotations else {}
@@ -132,8 +121,3 @@ def _as_read(earlier: list[list[Record]], steps: list[StepRecord]) -> Iterator[R
         calls = {records.call_part(call.step, number): call for number, call in enumerate(turn.calls)}
         notes = {records.note_part(note): note for note in turn.notes}
         yield from (Record(prefix + part, msgspec.json.encode(value)) for part, value in (calls | notes).items())
-
-
-def _by_turn(stored: list[Record]) -> list[list[Record]]:
-    groups = (list(parts) for _, parts in groupby(stored, lambda record: records.task_of(record.key)))
-    return [parts for parts in groups if records.part_of(parts[0].key) == records.MESSAGE]
