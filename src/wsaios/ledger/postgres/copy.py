@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import wraps
 from typing import Any, Concatenate, Final
 
@@ -14,7 +14,7 @@ from wsaios.kernel.ports.failpoints import Failpoint, nothing
 from wsaios.leadership.holder import current_holder
 from wsaios.ledger.postgres.commit import check_epoch, transaction
 from wsaios.ledger.postgres.driver.address import address_of
-from wsaios.ledger.postgres.driver.bridge import Bridge
+from wsaios.ledger.postgres.driver.bridge import Bridge, run_maintenance
 from wsaios.ledger.postgres.driver.errors import DRIVER_ERRORS, translated
 from wsaios.ledger.postgres.driver.session import Session, named
 from wsaios.ledger.postgres.leadership import LockAcquirer, ReconnectGrace
@@ -104,8 +104,8 @@ class PostgresCopyEndpoint:
 
     def counts(self) -> dict[str, int]:
         """Return the number of rows in each table. Uses a second connection, so that the lease can still be renewed."""
-        with closing(Bridge()) as bridge, translated(self.name):
-            return bridge.run(self._counts())
+        counts = run_maintenance(self._address, self._sql, lambda session: session.rows("copy_counts"))
+        return {str(name): int(rows) for name, rows in counts}
 
     @_blocking
     async def page(self, table: Table, after: Row) -> list[Row]:
@@ -177,13 +177,6 @@ class PostgresCopyEndpoint:
     async def _hold(self, high_water: HighWaterMarks) -> None:
         leader = {"epoch": self._epoch, "id_high": high_water.id_high, "now_us": high_water.clock_us}
         await check_epoch(self._session, self.name, leader, _LEASE_US)
-
-    async def _counts(self) -> dict[str, int]:
-        session = await Session.open(self._address, self._sql, "maintenance")
-        try:
-            return {str(name): int(rows) for name, rows in await session.rows("copy_counts")}
-        finally:
-            await session.close()
 
     async def _leave(self, session: Session) -> None:
         # Best effort: the next leader completes whatever fails here.

@@ -2,9 +2,14 @@
 
 import asyncio
 import threading
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from typing import Any, Final
+
+from wsaios.ledger.postgres.driver.address import PostgresAddress
+from wsaios.ledger.postgres.driver.errors import translated
+from wsaios.ledger.postgres.driver.session import Session, Statement
 
 _CANCEL_TIMEOUT_S: Final = 1.0
 
@@ -44,6 +49,22 @@ class Bridge:
             finally:
                 self._runner = None
                 loop.close()
+
+
+def run_maintenance[T](
+    address: PostgresAddress, sql: Mapping[str, Statement], work: Callable[[Session], Awaitable[T]]
+) -> T:
+    """Run `work` on a connection and an event loop of its own, which take no lock, and return its result."""
+
+    async def run() -> T:
+        session = await Session.open(address, sql, "maintenance")
+        try:
+            return await work(session)
+        finally:
+            await session.close()
+
+    with closing(Bridge()) as bridge, translated(address.name):
+        return bridge.run(run())
 
 
 async def _cancel(tasks: set[asyncio.Task[Any]]) -> None:
