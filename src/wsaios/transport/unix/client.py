@@ -18,10 +18,11 @@ from wsaios.kernel.errors import (
 from wsaios.kernel.version import __version__
 from wsaios.ledger.location import locate
 from wsaios.scheduler.api.messages import PROTOCOL, Hello
-from wsaios.scheduler.requests import Flush, Ranges, Request
+from wsaios.scheduler.requests import BatchOpen, Flush, Ranges, Request
 from wsaios.scheduler.service.waiting.id_set import IdSet
 from wsaios.system import files, processes, sockets
 from wsaios.transport.completion_pages import completion_pages
+from wsaios.transport.leader_upload import LeaderBatchUpload
 from wsaios.transport.retry import RETRY_S, ConnectionLost, RetryState, already_applied
 from wsaios.transport.unix.connection import Connection, not_responding
 
@@ -167,6 +168,12 @@ class SocketClient:
                 await retry.backoff(
                     NoOwner(self.name, f"{pending.left} of the tasks have not ended") if offline else error
                 )
+
+    async def upload(self, request: BatchOpen) -> LeaderBatchUpload:
+        """Start the upload of a batch."""
+        upload = LeaderBatchUpload(self, request)
+        await upload.start()
+        return upload
 
     async def unowned_ledger(self) -> str | None:
         """Return the ledger's absolute path, unless a scheduler is connected or a standby may be taking over."""
