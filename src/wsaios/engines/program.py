@@ -194,13 +194,9 @@ async def _on_another_loop(run: Callable[[], Coroutine[Any, Any, Finished]]) -> 
         asyncio.wrap_future(cancelled).add_done_callback(lambda _: task.cancel())
         return await task
 
-    def in_thread() -> Finished:
-        with asyncio.Runner(loop_factory=sockets.LOOP_FACTORY) as runner:
-            return runner.run(cancellable())
-
     # Long programs would use up the loop's default threads, which also resolve host names.
     thread = ThreadPoolExecutor(1, "wsaios-program")
-    ended = asyncio.wrap_future(thread.submit(in_thread))
+    ended = asyncio.wrap_future(thread.submit(asyncio.run, cancellable(), loop_factory=sockets.LOOP_FACTORY))
     thread.shutdown(wait=False)
     try:
         return await shielded(ended)

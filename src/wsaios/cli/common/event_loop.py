@@ -9,5 +9,4 @@ def run_loop[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine, on uvloop if it is installed."""
     from wsaios.registry.event_loop import loop_factory
 
-    with asyncio.Runner(loop_factory=loop_factory()) as runner:
-        return runner.run(work)
+    return asyncio.run(work, loop_factory=loop_factory())
