@@ -1,8 +1,6 @@
 """A scheduler as a `Responder`, for gateways."""
 
-from typing import Any
-
-from wsaios.scheduler.requests import Request, TimedWait
+from wsaios.scheduler.requests import Request
 from wsaios.sdk.operations import Operations
 
 
@@ -18,7 +16,3 @@ class SchedulerResponder:
     async def ask[A](self, request: Request[A]) -> A:
         """Return the answer to a request, or raise its error. A request's `token` may be left empty."""
         return await self._scheduler._send(request)  # noqa: SLF001  # not part of the public API
-
-    async def wait(self, request: TimedWait, timeout_s: float | None = None) -> Any:
-        """Return the answer to a request that waits for work, or raise TimeoutError after `timeout_s`."""
-        return await self._scheduler._wait(request, timeout_s)  # noqa: SLF001  # not part of the public API
