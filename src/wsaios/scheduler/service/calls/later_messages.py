@@ -1,6 +1,5 @@
 """Show an approver what a chat's user has written since the turn that asks."""
 
-from contextlib import aclosing
 from typing import Final
 
 from msgspec.structs import replace
@@ -11,13 +10,12 @@ from wsaios.kernel.chats.earlier_turns import last_turns
 from wsaios.kernel.functions.durable import LaterMessage, WaitView
 from wsaios.kernel.ids import decode, encode
 from wsaios.kernel.storage.record import Record
-from wsaios.scheduler.service.chats.reading import records_by_turn
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.records import RecordService
 
 _MAX_MESSAGES: Final = 50
 _MAX_CHARS: Final = 2000
-_EXPECTED_TURNS: Final = 10
+_PAGE_RECORDS: Final = 100
 
 
 async def with_later_messages(waits: list[WaitView], reads: AsyncReads, stored: RecordService) -> list[WaitView]:
@@ -37,11 +35,14 @@ async def with_later_messages(waits: list[WaitView], reads: AsyncReads, stored: 
 
 async def _messages_after(stored: RecordService, chat_prefix: str, task: int) -> list[LaterMessage]:
     messages: list[LaterMessage] = []
-    async with aclosing(records_by_turn(stored, chat_prefix, expected_turns=_EXPECTED_TURNS)) as newest_first:
-        async for message, *_ in newest_first:
-            if records.task_of(message.key) <= task or len(messages) == _MAX_MESSAGES:
-                break
-            messages.insert(0, _message_in(message))
+    before = ""
+    while page := await stored.scan(records.CHATS, chat_prefix, before, _PAGE_RECORDS, descending=True):
+        for record in page:
+            if records.task_of(record.key) <= task or len(messages) == _MAX_MESSAGES:
+                return messages
+            if records.part_of(record.key) == records.MESSAGE:
+                messages.insert(0, _message_in(record))
+        before = page[-1].key
     return messages
 
 
