@@ -1,11 +1,14 @@
 """What `read_only` changes for Regenerate, and that the checks of a try leave ordinary programs alone."""
 
+from datetime import timedelta
+
 import pytest
 from pydantic_ai import Agent, Tool
 from pydantic_ai.models.test import TestModel
 
 from tests.integration.sdk.chats.shop import say
-from wsaios import Scheduler
+from tests.polling import eventually
+from wsaios import Context, Scheduler
 from wsaios.clients import durable, step
 from wsaios.sdk import pydantic_ai
 
@@ -61,3 +64,14 @@ async def test_agent_calls_its_tools_outside_any_handler():
 async def test_process_may_run_two_schedulers(tmp_path):
     async with Scheduler(str(tmp_path / "first.db")), Scheduler(str(tmp_path / "second.db")) as second:
         assert await second.chats() == []
+
+
+async def test_sleep_waits(tmp_path):
+    async def slow(context: Context):
+        await context.sleep("night", 86_400)
+
+    async with Scheduler(str(tmp_path / "work.db"), grace_s=0) as scheduler:
+        scheduler.add_handler("slow", slow)
+        task = await scheduler.submit("slow")
+        status = await eventually(task.status, lambda status: status.due_at or status.ended_at)
+        assert status.due_at > status.accepted_at + timedelta(hours=23)

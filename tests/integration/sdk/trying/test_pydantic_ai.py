@@ -2,6 +2,7 @@
 
 import pytest
 from pydantic_ai import Agent, ApprovalRequired, ModelResponse, RunContext, TextOutput, TextPart, Tool
+from pydantic_ai.capabilities import AbstractCapability, durable_operation
 from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 
@@ -11,8 +12,14 @@ from wsaios.sdk import pydantic_ai
 pytestmark = pytest.mark.slow
 
 
-def agent_with(system="Help", **options):
-    capabilities = [pydantic_ai.Approvals(), pydantic_ai.Durability(event_stream_handler=options.pop("events", None))]
+@pytest.fixture(autouse=True)
+def no_marked_tools(monkeypatch):
+    """Forget the functions that other tests have marked, whose names would let an answer through."""
+    monkeypatch.setattr("wsaios.engines.invoke.durable.turn.tried_turn.MARKED_TOOLS", set())
+
+
+def agent_with(system="Help", more=(), events=None, **options):
+    capabilities = [*more, pydantic_ai.Approvals(), pydantic_ai.Durability(event_stream_handler=events)]
     agent = Agent(
         pydantic_ai.ScheduledModel("chat"), name="support", instructions=system, capabilities=capabilities, **options
     )
@@ -47,6 +54,8 @@ def test_tool_gets_its_stored_result_runs_or_stops_the_turn(app):
     app.store(agent_with(tools=[pay]), 'pay {"what": "99"}')
     row = app.row()
     assert (row.outcome, row.new_calls, app.effects) == ("same", ["pay(what='99')"], [])
+    row = app.row(agent_with(tools=[Tool(pay, metadata={"remember": False})]))
+    assert (row.new_reply, row.new_calls, app.effects) == ("did 99", [], [])
     for options in ({"tools": [pay]}, {"tools": [Tool(pay, requires_approval=True)]}, {"toolsets": [OwnToolset(pay)]}):
         assert (app.row(agent_with("Be polite", **options)).would, app.effects) == (["would call pay(what='100')"], [])
     row = app.row(agent_with("Be polite", tools=[Tool(pay, metadata={"read_only": True})]))
@@ -77,6 +86,22 @@ def test_output_function_and_event_handler_need_to_be_allowed(app, name):
     app.store(agent_with(output_type=TextOutput(post)) if name == "output" else agent_with(events=show))
     assert (app.row().would, app.effects) == ([f"would run the step support__{name}"], [])
     assert (app.row(allow=[f"support__{name}"]).outcome, set(app.effects)) == ("same", {"posted"})
+
+
+def test_operation_of_a_capability_stops_the_turn(app):
+    class Audit(AbstractCapability):
+        id = "audit"
+
+        @durable_operation(name="record")
+        async def record(self, ctx: RunContext) -> str:
+            return app.effect("recorded")
+
+        async def before_run(self, ctx):
+            await self.record(ctx)
+
+    app.store(agent_with(more=[Audit()]))
+    (would,) = app.row().would
+    assert (would.startswith("would run the step"), would.endswith("record"), app.effects) == (True, True, [])
 
 
 def test_step_inside_a_models_request_is_checked(app):

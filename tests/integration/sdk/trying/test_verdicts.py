@@ -58,6 +58,29 @@ def test_sample_is_the_same_each_time_and_grows_by_adding(app):
     app.store(prompted("Help"), *"abcdef")
     small, large = ({row.task for row in app.tried(sample=size).rows} for size in (2, 4))
     assert (len(small), len(large), small < large) == (2, 4, True)
+    assert {row.chat for row in app.tried(sample=3).rows} != {"T-0", "T-1", "T-2"}
+
+
+def test_sample_leaves_out_other_apps_and_stopped_turns_and_reads_the_chats_metadata(app):
+    async def month(scheduler):
+        await say(scheduler.chat("reply", "own"), "Hello")
+        await scheduler.chat("reply", "own").annotate({"plan": "pro"})
+        await say(scheduler.chat("other", "foreign", tenant="bob"), "Hello")
+        stopped = scheduler.chat("reply", "stopped", delay_s=3600)
+        await stopped.send("Hello")
+        await stopped.stop()
+
+    app.code = prompted("Help")
+    app.scheduler.add_handler("other", lambda chat: "Hi")
+    app.run(month)
+    app.scheduler = wsaios.Scheduler(str(app.ledger))
+    app.scheduler.add_handler("reply", lambda chat: "Hi")
+    assert app.row().chat == app.row(where={"plan": "pro"}, since=1).chat == "own"
+    assert app.row(tenant="bob", handler="reply").chat == "foreign"
+    with pytest.raises(InvalidInput, match=r"lacks the chats' handlers \(other\)"):
+        app.tried(tenant="bob")
+    with pytest.raises(InvalidInput, match="no turn"):
+        app.tried(tenant="eve")
 
 
 def test_judge_is_asked_in_both_orders_and_the_text_stays_text(app, service):

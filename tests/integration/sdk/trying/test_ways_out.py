@@ -130,6 +130,32 @@ def test_turn_that_went_ahead_of_an_approval_never_reads_its_outcome(app, monkey
     assert "did much" in app.row(where={"vote": 1}).new_reply
 
 
+def test_turn_that_only_queued_behind_a_tool_needs_no_steps(app, monkeypatch):
+    all_sent = asyncio.Event()
+
+    async def code(context):
+        await all_sent.wait()
+        return await calling(app, "old")(context)
+
+    async def month(scheduler):
+        chat = scheduler.chat("reply", "T-1")
+        await chat.send("First")
+        second = await chat.send("Second")
+        all_sent.set()
+        await second.result(TIMEOUT_S)
+
+    app.code = code
+    app.run(month)
+    monkeypatch.setattr(sample, "STEPS", "pruned")
+    assert app.row(search="Second").outcome == "same"
+
+
+def test_tool_that_is_no_longer_remembered_still_gets_its_stored_result(app):
+    app.store(calling(app, "old"))
+    row = app.row(calling(app, "old", remember=False))
+    assert (row.new_reply, row.new_calls, app.effects) == (["did old"], [], [])
+
+
 def test_read_only_tool_runs_its_steps_but_no_tool_with_an_effect(app):
     @step
     async def pay() -> str:
@@ -148,16 +174,17 @@ def test_read_only_tool_runs_its_steps_but_no_tool_with_an_effect(app):
     assert (app.row(code).would, app.effects) == (["would call pay()"], ["fetched"])
 
 
-def test_retry_gets_the_same_stored_results(app):
+def test_retry_gets_the_same_stored_results_and_repeats_no_allowed_step(app):
     async def flaky(context):
+        await stepping(app, "new")(context)
         results = await calling(app, "old")(context)
         if context.attempt == 1:
             raise ConnectionError
         return results
 
     app.store(calling(app, "old"))
-    row = app.row(flaky)
-    assert (row.outcome, row.new_calls, app.effects) == ("same", ["act(what='old')"], [])
+    row = app.row(flaky, allow=["book"])
+    assert (row.outcome, row.new_calls, app.effects) == ("same", ["act(what='old')"], ["new"])
 
 
 @pytest.mark.parametrize(
@@ -286,6 +313,11 @@ def test_request_with_the_providers_tools_is_not_sent(app, service, code, kind):
     app.scheduler.add_model("hosted", price={"input": 1, "output": 1}, params={"tools": [MCP]})
     app.store(done)
     assert (app.row(code).would, service.requests) == ([f"would let the provider use {kind}"], [])
+
+
+def test_tool_without_a_type_is_a_function_as_in_anthropics_api():
+    request = {"body": {"tools": [{"name": "mail"}, MCP]}}
+    assert Try(frozenset(), fresh_reads=False).provider_tools("model/chat", request) == ["mcp"]
 
 
 def test_such_a_request_is_not_sent_as_a_submitted_task_either(app, service):
