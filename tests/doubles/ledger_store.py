@@ -7,7 +7,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from wsaios.kernel.batches.answer_index import IndexEntry
+from wsaios.kernel.batches.answer_index import Completion, IndexEntry
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.ledger import Commit, IdempotencyRow, KeyRange, Payload, Removal, StageAdvance
 from wsaios.kernel.states import ENDED, State
@@ -253,7 +253,7 @@ class CommitApplier:
         answers = self._tables.answers
         answers |= {(e.batch, e.task, e.handler): msgspec.structs.replace(e) for e in batch.entries if e.digest}
         for key, new in {(e.batch, e.task, e.handler): e for e in batch.entries if not e.digest}.items():
-            if key in answers and answers[key].completion is None:
+            if key in answers and answers[key].completion in (None, Completion()):
                 changes = {"job": new.job, "completion": new.completion, "data": new.data}
                 answers[key] = msgspec.structs.replace(answers[key], **changes)
 

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from wsaios.kernel.batches.answer_index import Completion, IndexEntry
+from wsaios.kernel.batches.answer_index import EMPTY_COMPLETION, Completion, IndexEntry
 from wsaios.kernel.codec.vectors import MIN_BYTES, packed, unpacked
 from wsaios.kernel.errors import LedgerBroken
 from wsaios.kernel.ports.failpoints import FAMILIES
@@ -28,7 +28,6 @@ _BINARY_FIELDS: Final = {
 """Maps each family with binary data of unbounded size to the `Commit` field that holds the data."""
 _MAY_HOLD_VECTORS: Final = ("results", "passed", "entries")
 _COMPLETION: Final = msgspec.json.Decoder(Completion)
-_PLAIN_COMPLETION: Final = Completion()
 CHECKPOINTS_REMOVE: Final = "checkpoints_remove"
 PASSED: Final = "the stored fence of a task that moves to its next handler"
 OF_LIVE_TASKS: Final = (
@@ -176,7 +175,7 @@ def completion_text(completion: Completion | None) -> str | None:
     """Return the column `completion` of an entry. A function's result mostly has only defaults, which are left out."""
     if completion is None:
         return None
-    return "[]" if completion == _PLAIN_COMPLETION else as_json(completion)
+    return "[]" if completion == EMPTY_COMPLETION else as_json(completion)
 
 
 def entry_changes(commit: Commit) -> list[tuple[str, list[IndexEntry]]]:

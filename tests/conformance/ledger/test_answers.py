@@ -22,6 +22,13 @@ def test_an_entry_is_found_by_its_request_once_it_has_a_job_or_an_answer(owner):
     assert owner.ask(EntriesOfRows(50, "m", (3,))).entries == []
 
 
+def test_an_empty_completion_can_still_be_replaced(owner):
+    entry = IndexEntry(50, 1, "f", "d", completion=Completion())
+    owner.write(batches=[batch(50)], entries=[entry])
+    owner.write(entries=[IndexEntry(50, 1, "f", completion=WHOLE)])
+    assert owner.ask(EntriesOfRequests((("d", 0),))).entries == [replace(entry, completion=WHOLE)]
+
+
 def test_equal_requests_are_counted_within_their_batch(owner):
     rows = [(50, "a", 0), (50, "a", 1), (50, "a", 2), (50, "b", 0), (51, "b", 0), (51, "b", 1), (51, "c", 0)]
     entries = [IndexEntry(number, row, "m", digest, nth) for row, (number, digest, nth) in enumerate(rows)]

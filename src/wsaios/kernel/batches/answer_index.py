@@ -1,5 +1,7 @@
 """The entries of the index of answers, which records what each row of a batch has asked each of its models."""
 
+from typing import Final
+
 import msgspec
 
 
@@ -57,6 +59,9 @@ class Completion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     label_warning: str = ""
 
 
+EMPTY_COMPLETION: Final = Completion()
+
+
 class IndexEntry(msgspec.Struct, array_like=True, gc=False):
     """The request of one row to one model. It belongs to the row's batch, and is deleted with it.
 
@@ -65,7 +70,8 @@ class IndexEntry(msgspec.Struct, array_like=True, gc=False):
         occurrence: How many rows of the batch made the same request before this one.
         token_limit: The limit under which it was asked; 0 for none.
         job: The token of the provider's batch to which it was last sent, if any.
-        completion: None until there is an answer.
+        completion: None until there is an answer. For a function in a row's last stage, it is empty from the start,
+            and the entry has an answer once the row has succeeded.
         data: The answer as JSON. Empty if it is the row's result, which is not stored twice.
     """
 

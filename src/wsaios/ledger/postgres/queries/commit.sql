@@ -308,10 +308,10 @@ ON CONFLICT (batch, task, handler) DO UPDATE SET digest = excluded.digest, occur
     token_limit = excluded.token_limit, job = excluded.job, completion = excluded.completion, data = excluded.data;
 
 -- name: answers_change
--- Set the job and the answer of entries that have no answer yet.
+-- Set the job and the answer of entries that have no completion yet, or an empty one.
 -- Parameters: batches, tasks, handlers, jobs, completions, contents
 UPDATE answer_entry SET job = given.job, completion = given.completion, data = given.data
 FROM unnest(:batches::bigint[], :tasks::bigint[], :handlers::text[], :jobs::text[], :completions::text[], :contents::bytea[])
     AS given (batch, task, handler, job, completion, data)
 WHERE answer_entry.batch = ANY (ARRAY[given.batch]) AND answer_entry.task = given.task AND answer_entry.handler = given.handler
-    AND answer_entry.completion IS NULL;
+    AND (answer_entry.completion IS NULL OR answer_entry.completion = '[]');

@@ -274,9 +274,9 @@ ON CONFLICT (batch, task, handler) DO UPDATE SET digest = excluded.digest, occur
     token_limit = excluded.token_limit, job = excluded.job, completion = excluded.completion, data = excluded.data;
 
 -- name: answers_change
--- Set the job and the answer of entries that have no answer yet.
+-- Set the job and the answer of entries that have no completion yet, or an empty one.
 -- Parameters: rows, as for answers_put; data
 UPDATE answer_entry SET job = rows.value ->> 6, completion = rows.value ->> 7, data = substr(:data, 1 + rows.value ->> 8, rows.value ->> 9)
 FROM jsonb_each(:rows) AS rows
 WHERE answer_entry.batch = rows.value ->> 0 AND answer_entry.task = rows.value ->> 1 AND answer_entry.handler = rows.value ->> 2
-    AND answer_entry.completion IS NULL;
+    AND (answer_entry.completion IS NULL OR answer_entry.completion = '[]');

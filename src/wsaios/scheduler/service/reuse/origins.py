@@ -29,7 +29,7 @@ class Origins:
     `scope.model` is the model's present fingerprint, not its name.
 
     Attributes:
-        aliases: For the digest of each entry, its digests under other endpoints, each with their fingerprint.
+        aliases: For an entry's digest, its digests under other endpoints, if any, each with their fingerprint.
     """
 
     def __init__(self, reads: Reads, scope: ModelScope, jobs: Mapping[str, Origin | None]) -> None:
@@ -51,9 +51,10 @@ class Origins:
     def entry(self, batch: int, task: int, handler: str, request: Request) -> IndexEntry:
         """Return the entry of a row's request. Its `occurrence`, the number of equal requests before it, is still 0."""
         entry = self._scope.entry(batch, task, handler, request)
-        self.aliases[entry.digest] = {
-            self._scope.digest(request, fingerprint): fingerprint for fingerprint in self._other_fingerprints
-        }
+        if self._other_fingerprints:
+            self.aliases[entry.digest] = {
+                self._scope.digest(request, fingerprint): fingerprint for fingerprint in self._other_fingerprints
+            }
         return entry
 
     def offer(self, own: IndexEntry, other: IndexEntry) -> IndexEntry | None:
@@ -69,12 +70,13 @@ class Origins:
         # with an `occurrence` repeats an earlier request of its batch, and needs its own answer if there is no cache.
         if origin.shared and own.occurrence and not self._scope.serving.cache:
             return None
-        is_other_reading = self.aliases[own.digest].get(other.digest) == self._scope.serving.other_reading
+        fingerprint = self.aliases.get(own.digest, {}).get(other.digest, "")
+        is_other_reading = bool(fingerprint) and fingerprint == self._scope.serving.other_reading
         if is_other_reading or (not origin.endpoint and other.digest == own.digest):
             return other
         # The answer names no endpoint, so infer it from the fingerprint under which the entry was stored.
         if not origin.endpoint:
-            if (sole_endpoint := self._endpoint_by_fingerprint.get(self.aliases[own.digest][other.digest])) is None:
+            if (sole_endpoint := self._endpoint_by_fingerprint.get(fingerprint)) is None:
                 return None  # an earlier release did not record which of several endpoints answered
             origin = replace(origin, endpoint=sole_endpoint)
         # The endpoint must still be the model's. If it is now only for failover, it must have answered as such.
