@@ -2,13 +2,15 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from wsaios.batches.costs.changes import QUESTION, differences, functions_of
+from wsaios.batches.costs.function_changes import ChangeFinder, Changes, called_models
 from wsaios.batches.plan.planner import BatchPlan
 from wsaios.batches.results.reader import Ask
 from wsaios.batches.rows.reader import entries
@@ -20,43 +22,36 @@ from wsaios.scheduler.requests import AnsweredRequests
 from wsaios.scheduler.service.reuse.forecast import PART_ROWS, NumberedRequest
 from wsaios.scheduler.service.reuse.function_rows import function_request
 
-CurrentModels = Callable[[BatchPlan, Sequence[str]], Awaitable[dict[str, str]]]
-"""See `Host.current_models`."""
-
 
 class KeptResults(msgspec.Struct, frozen=True):
-    """The results that a new batch takes from earlier ones.
+    """The results that a new batch takes from the `earlier` one, and from those whose results that has kept.
 
     Attributes:
-        scope: Their `function_scope`.
-        models: The models that gave their answers, as `called_models` returns them.
-        files: The `files_read` of their functions.
-        change: What has changed about the functions since, in words; empty if nothing has.
+        changes: How the functions differ from those that gave the results.
+        change: The same in words; empty if they are unchanged.
     """
 
-    scope: str
-    models: dict[str, list[str]]
-    files: dict[str, str]
+    earlier: BatchView
+    changes: Changes
     change: str
+
+    @property
+    def scope(self) -> str:
+        """The `function_scope` of the results."""
+        return str(self.earlier.meta["function_scope"])
 
     def meta(self) -> dict[str, Any]:
         """Return what the new batch records of them."""
-        return {"function_scope": self.scope, "earlier_models": self.models, "files_read": self.files}
-
-
-def called_models(meta: Mapping[str, Any]) -> dict[str, list[str]]:
-    """Return, by handler, each `model_and_server` that a batch's functions have called, also for the rows it kept."""
-    own = meta.get("called_models", {})
-    earlier = meta.get("earlier_models", {})
-    return {handler: sorted({*own.get(handler, ()), *earlier.get(handler, ())}) for handler in own | earlier}
+        models = called_models(self.earlier.meta)
+        return {"function_scope": self.scope, "earlier_models": models, "files_from": self.earlier.id}
 
 
 async def results_to_keep(
-    plan: BatchPlan, earlier: BatchView, current_models: CurrentModels, edited: Sequence[str], *, is_mixed: bool
+    plan: BatchPlan, earlier: BatchView, finder: ChangeFinder, *, is_mixed: bool = False
 ) -> KeptResults | None:
     """Return what the plan can keep of the batch that was last run in its job; None if nothing.
 
-    `edited` are its `Host.edited_files`. `is_mixed` says that this batch has results of other code than it records.
+    `is_mixed` says that this batch has results of other code than it records.
     """
     if not plan.indexes_functions or plan.request.overwrites or plan.request.reuse is False:
         return None
@@ -65,16 +60,15 @@ async def results_to_keep(
     is_indexed = "function_scope" in meta and ("indexed_functions" in meta or "earlier_models" in meta)
     if not is_indexed or not is_same_job(plan, meta):
         return None
-    models = called_models(meta)
-    current = await current_models(plan, sorted(models)) if models else {}
-    causes = [*edited, *changes(meta["revisions"], plan.revisions)]
-    causes += (f"the model or server of {name}" for name, model in current.items() if model and models[name] != [model])
+    found = await finder.since(earlier, with_models=True)
+    found = replace(found, models=found.models + found.mixed_models)
+    causes = found.causes()
     if is_mixed and not causes:
         causes.append(f"the code or server of {min(functions_of(meta))}")
     change = f"{' and '.join(causes)} changed after the first rows of {earlier.id} ran" if causes else ""
     if change and not earlier.ended.get(State.SUCCEEDED.word) and "earlier_models" not in meta:
         return None  # there is no result to choose about
-    return KeptResults(meta["function_scope"], models, meta.get("files_read", {}), change)
+    return KeptResults(earlier, found, change)
 
 
 def is_same_job(plan: BatchPlan, meta: Mapping[str, Any]) -> bool:

@@ -17,8 +17,6 @@ DEFAULTS_SEPARATOR: Final = "@"
 """In a model's fingerprint, it stands before the digests of the settings that a row could also give."""
 ENDPOINT_SETS: Final = "answers.endpoints"
 """The fact component that has, for each model with several endpoints, its fingerprint and their ids."""
-MAX_FILES_READ: Final = 100
-"""A function may open a file per row, so only this many files, and as many modules, count as its code."""
 WRITTEN: Final = "written"
 """Stands for the digest of a file that a function has written, which is therefore not its code."""
 _SERVING: Final = "serving:"
@@ -206,11 +204,6 @@ def pays_again_note(other: object) -> str:
     return f"some rows are already at the provider for {other}, and this run pays for them again"
 
 
-def has_room_for(name: str, files_read: Mapping[str, str]) -> bool:
-    """Return whether another file counts as a function's code. Its modules don't crowd out its prompts."""
-    return sum(other.endswith(".py") == name.endswith(".py") for other in files_read) <= MAX_FILES_READ
-
-
-def has_unchecked_files(files_read: Mapping[str, str]) -> bool:
-    """Return whether a function may have read more than these files. One beyond the limit is recorded to show that."""
-    return not (has_room_for("module.py", files_read) and has_room_for("data", files_read))
+def files_key(batch: str, page: int, *, is_kept: bool = False) -> str:
+    """Return the `StoredText.key` of a list of files that a batch's functions have read, or those of its kept rows."""
+    return f"{batch}/{'kept_files' if is_kept else 'files'}/{page}"

@@ -2,6 +2,7 @@
 
 import importlib
 import os
+import pickle
 import sys
 import traceback
 from pathlib import Path
@@ -10,7 +11,8 @@ from types import ModuleType
 import pytest
 
 import wsaios
-from wsaios.kernel.batches.reuse import MAX_FILES_READ
+from wsaios.batches.map.kept_rows import MAX_CODE_FILES
+from wsaios.kernel.errors import InvalidInput
 
 
 @pytest.fixture(autouse=True)
@@ -135,17 +137,6 @@ def test_a_file_that_was_read_at_an_import_counts_as_edited_once_that_is_repeate
     assert called_for("a", body) == ""
 
 
-def test_many_modules_leave_room_for_a_prompt():
-    body = f"return [str(__import__(f'kept_{{n}}')) for n in range({MAX_FILES_READ})], Path('prompt.txt').read_text()"
-    for number in range(MAX_FILES_READ):
-        write(f"kept_{number}.py", "")
-    write("prompt.txt", "old")
-    called_for("a", body)
-    write("prompt.txt", "new")
-
-    assert called_for("a", body) == "a"
-
-
 def test_a_deleted_file_changes_nothing():
     body = "return text == 'a' and Path('prompt.txt').read_text()"
     write("prompt.txt", "old")
@@ -155,20 +146,87 @@ def test_a_deleted_file_changes_nothing():
     assert called_for("ab", body) == "b"
 
 
-@pytest.mark.parametrize("count, warns", [(MAX_FILES_READ, False), (MAX_FILES_READ + 5, True)])
-def test_keeping_results_warns_if_not_all_files_were_checked(capsys, count, warns):
-    body = f"for number in range({count}): Path(f'data/{{number}}').read_text()"
-    for number in range(count):
-        write(f"data/{number}", "old")
-    called_for("a", body)
-    assert capsys.readouterr().err == ""
+def test_with_a_file_for_each_row_every_edit_is_noticed_and_no_row_runs_again_unasked():
+    body = "return Path('data', text).read_text()"
+    names = [f"{number:03} " for number in range(MAX_CODE_FILES + 20)]
+    for name in [*names, "new"]:
+        write(f"data/{name}", "old")
+    called_for(names, body, running=1)
+    assert called_for(names, body) == ""
+    assert called_for([*names, "new"], body) == "new"
+    with wsaios.Client() as client:
+        client.delete_batch(client.batches()[-1].id)
+    write(f"data/{names[-1]}", "new")
 
-    for texts, called in [("a", ""), ("ab", "b")]:
-        assert called_for(texts, body) == called
-        assert (f"only the first {MAX_FILES_READ} files" in capsys.readouterr().err) == warns
-    write(f"data/{MAX_FILES_READ - 1}", "new")
-    assert called_for("ab", body) == "ab"
-    assert capsys.readouterr().err == ""
+    with pytest.raises(InvalidInput, match=f"data/{names[-1]} changed .* resume=True .* fresh=True"):
+        called_for([*names, "new"], body)
+    assert called_for(names, body, resume=True) == ""
+    assert called_for(names, body, fresh=True) == "".join(names)
+    assert called_for(names[1:], body) == ""
+
+
+def test_a_file_that_only_a_failed_row_has_read_counts():
+    def handler(text):
+        if text == "a":
+            raise wsaios.GiveUp(Path("prompt.txt").read_text())
+        calls.append(text)
+
+    calls = []
+    for prompt in ("old", "old", "new"):
+        write("prompt.txt", prompt)
+        wsaios.map([{"text": "a"}, {"text": "b"}], handler=handler, running=1, quiet=True)
+
+    assert calls == ["b", "b"]
+
+
+def template(word):
+    jinja2 = pytest.importorskip("jinja2")
+    write("mail.txt", word + " {{ text }}")
+    return jinja2.Environment(loader=jinja2.FileSystemLoader("."), autoescape=True).get_template("mail.txt")
+
+
+def settings(word):
+    parser = importlib.import_module("configparser").ConfigParser()
+    parser.read_string(f"[mail]\nword = {word}")
+    return pickle.loads(pickle.dumps(parser))
+
+
+@pytest.mark.parametrize("load, used", [(template, "loaded.render(text=text)"), (settings, "loaded['mail']['word']")])
+def test_a_file_that_the_script_has_loaded_into_an_object_counts(load, used):
+    def run(texts, word, **options):
+        return called_for(texts, f"return {used}", {"loaded": load(word)}, **options)
+
+    assert run("a", "old") == "a"
+    assert run("ab", "old") == "b"
+
+    for texts in ("ab", "abc"):
+        with pytest.raises(InvalidInput, match=r"the state of the (Template|ConfigParser) used by .* fresh=True"):
+            run(texts, "new")
+    assert run("abc", "new", resume=True) == "c"
+    assert run("abc", "newer", fresh=True) == "abc"
+    assert run("abcd", "newer") == "d"
+
+
+@pytest.mark.parametrize(
+    "module, call",
+    [("random", "Random()"), ("threading", "Lock()"), ("logging", "getLogger('kept')"), ("os", "environ")],
+)
+def test_an_object_without_lasting_state_changes_nothing(monkeypatch, module, call):
+    def run(texts):
+        monkeypatch.setenv("KEPT", texts)
+        return called_for(texts, "return bool(used)", {"used": eval(call, vars(importlib.import_module(module)))})  # noqa: S307
+
+    run("a")
+
+    assert run("ab") == "b"
+
+
+def test_what_the_function_does_to_an_object_changes_nothing():
+    names = {"log": importlib.import_module("io").StringIO()}
+    called_for("a", "return log.write(text)", names)
+    called_for("ab", "return log.write(text)", names)
+
+    assert called_for("abc", "return log.write(text)", names) == "c"
 
 
 HELPER = """

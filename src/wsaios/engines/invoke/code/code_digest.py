@@ -62,26 +62,21 @@ def source_digests(name: str, function: object) -> list[str]:
     return sorted({digest for file in files if (digest := file_digest(file))})
 
 
-def code_digest(function: object, *, in_project: bool = False) -> str:
+def code_digest(function: object) -> str:
     """Return a digest of a callable's code and of the plain values that it reads.
 
     That covers defaults, the arguments of a partial, closures, globals, the attributes of a bound method's object, and
     the functions and classes of the same module that it names. Values that this code changes, such as counters and
     caches, are left out. Arrays, data frames and namespaces count by their content. Of any other object, only the type
     counts. Comments and line numbers have no effect.
-
-    With `in_project`, all modules of the user's project count like the function's own.
     """
-    walk = _Walk(_module_of(function), functools.cache(project_file) if in_project else lambda _: None)
-    walk.visit(function)
-    known = None
-    # A pass needs the names that any of the functions changes, and those that it may look up in a module.
-    while known != len(walk.names):
-        known = len(walk.names)
-        walk.parts = []
-        walk.seen = set()
-        walk.visit(function)
-    return hashlib.sha256(repr(walk.parts).encode(errors="backslashreplace")).hexdigest()
+    return _Walk(_module_of(function)).digest(function)
+
+
+def project_digest(function: object) -> tuple[str, list[object]]:
+    """Return a `code_digest` that covers all modules of the user's project, and the objects that count by type."""
+    walk = _Walk(_module_of(function), functools.cache(project_file))
+    return walk.digest(function), walk.objects
 
 
 def named_modules(function: object) -> set[str]:
@@ -100,9 +95,22 @@ class _Walk:
         # Keeping these also prevents other objects from getting an id that is in `seen`.
         self._contents: dict[int, tuple[object, object]] = {}
         self.parts: list[object] = []
+        self.objects: list[object] = []
         self.seen: set[int] = set()
         self.modules: set[str] = set()
         self.names: set[str] = set()
+
+    def digest(self, function: object) -> str:
+        self.visit(function)
+        known = None
+        # A pass needs the names that any of the functions changes, and those that it may look up in a module.
+        while known != len(self.names):
+            known = len(self.names)
+            self.parts = []
+            self.objects = []
+            self.seen = set()
+            self.visit(function)
+        return hashlib.sha256(repr(self.parts).encode(errors="backslashreplace")).hexdigest()
 
     def _enters(self, module: object) -> bool:
         return module == self._module or (isinstance(module, str) and bool(self._also_enters(module)))
@@ -169,6 +177,8 @@ class _Walk:
             self.visit(self._contents[id(value)][1], depth)
         elif self._enters(type(value).__module__) or isinstance(value, Namespace | SimpleNamespace):
             self._named(getattr(value, "__dict__", {}), depth)
+        else:
+            self.objects.append(value)
 
     def _function(self, function: FunctionType, depth: int) -> None:
         code = function.__code__

@@ -36,31 +36,32 @@ def _reader(value: object) -> Callable[[Any], object] | None:
     return None
 
 
-def _sample(shape: tuple[int, ...]) -> slice:
+def sample_of(shape: tuple[int, ...]) -> slice:
+    """Return the rows to read of a value with this shape."""
     return slice(None, None, prod(shape) // MAX_ITEMS + 1)
 
 
 def _pandas(frame: Any) -> object:
-    rows = frame.iloc[_sample(frame.shape)]
+    rows = frame.iloc[sample_of(frame.shape)]
     return frame.shape, [axis.tolist() for axis in rows.axes], rows.to_numpy(dtype=object).tolist()
 
 
 def _arrow_table(table: Any) -> object:
-    return table.shape, table.column_names, [column[_sample(table.shape)].to_pylist() for column in table.columns]
+    return table.shape, table.column_names, [column[sample_of(table.shape)].to_pylist() for column in table.columns]
 
 
 def _arrow_array(array: Any) -> object:
-    return len(array), array[_sample((len(array),))].to_pylist()
+    return len(array), array[sample_of((len(array),))].to_pylist()
 
 
 _READERS: Final[tuple[tuple[str, str, Callable[[Any], object]], ...]] = (
     ("numpy", "generic", str),
-    ("numpy", "ndarray", lambda array: (array.shape, array.flat[_sample(array.shape)].tolist())),
+    ("numpy", "ndarray", lambda array: (array.shape, array.flat[sample_of(array.shape)].tolist())),
     ("pandas", "DataFrame", _pandas),
     ("pandas", "Series", _pandas),
-    ("pandas", "Index", lambda index: (index.shape, index[_sample(index.shape)].tolist())),
-    ("polars", "DataFrame", lambda frame: (frame.shape, frame.columns, frame[_sample(frame.shape)].rows())),
-    ("polars", "Series", lambda series: (series.shape, series[_sample(series.shape)].to_list())),
+    ("pandas", "Index", lambda index: (index.shape, index[sample_of(index.shape)].tolist())),
+    ("polars", "DataFrame", lambda frame: (frame.shape, frame.columns, frame[sample_of(frame.shape)].rows())),
+    ("polars", "Series", lambda series: (series.shape, series[sample_of(series.shape)].to_list())),
     ("pyarrow", "Table", _arrow_table),
     ("pyarrow", "RecordBatch", _arrow_table),
     ("pyarrow", "Array", _arrow_array),

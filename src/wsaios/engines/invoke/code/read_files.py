@@ -10,17 +10,19 @@ import inspect
 import os
 import sys
 import sysconfig
+from collections import deque
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cache, lru_cache
+from itertools import islice
 from pathlib import Path
 from traceback import walk_stack
 from types import FrameType
 from typing import Any, Final
 
 from wsaios.engines.invoke.current_call import CALL
-from wsaios.kernel.batches.reuse import WRITTEN, has_room_for
-from wsaios.kernel.ports.engine import Ended
+from wsaios.kernel.batches.reuse import WRITTEN
+from wsaios.kernel.ports.engine import Ended, Verdict
 from wsaios.kernel.tasks.task import MODEL
 
 _LIBRARIES: Final = (Path(sysconfig.get_path("stdlib")), Path(__file__).parents[3])
@@ -28,14 +30,32 @@ _LIBRARIES: Final = (Path(sysconfig.get_path("stdlib")), Path(__file__).parents[
 _INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
 _MAX_HASHED_BYTES: Final = 10_000_000
 _MAX_BATCHES: Final = 20
+_MAX_CACHED_FILES: Final = 100
+"""A function may still have this many of its last batch's files in memory, besides those that imports have read."""
 _EVENTS: Final = frozenset({"exec", "open", "os.rename"})
 
 _loaded: Final[dict[str, str]] = {}
 """The digest of each module, and of each file that was read at an import, as this process has it in memory."""
 _of_imports: Final[dict[str, dict[str, str]]] = {}
 """What was read during the import of each module, by that module's file."""
-_of_handlers: Final[dict[str, dict[int, dict[str, str]]]] = {}
+_of_handlers: Final[dict[str, dict[int, _BatchReads]]] = {}
 """What each handler has read, for each of its latest batches."""
+
+
+class _BatchReads:
+    """The files that a function has read for one batch. Each is reported with the next result."""
+
+    def __init__(self, files: dict[str, str]) -> None:
+        self.files = files
+        self.unreported = deque(files)
+        self._by_task: dict[int, dict[str, str]] = {}
+
+    def report_for(self, task: int) -> dict[str, str] | None:
+        """Return the files to report with a row's result. If it has had one before, the scheduler has dropped that."""
+        while self.unreported:
+            name = self.unreported.popleft()
+            self._by_task.setdefault(task, {})[name] = self.files[name]
+        return self._by_task.get(task)
 
 
 @cache
@@ -45,10 +65,11 @@ def watch_files() -> None:
 
 
 def add_files_read(run: Any, ended: Iterable[Ended]) -> None:
-    """Add what the function of an `Execution` has read so far to the outcomes of a batch's rows."""
-    if files := _files_of_call(run):
+    """Add what the function of an `Execution` has newly read to the results of a batch's rows."""
+    if (reads := _reads_of_call(run)) is not None and reads.files:
         for end in ended:
-            end.files_read = files | (end.files_read or {})
+            if end.verdict == Verdict.SUCCEEDED and (files := reads.report_for(end.task)):
+                end.files_read = files | (end.files_read or {})
 
 
 def edited_files(files: Mapping[str, str]) -> list[str]:
@@ -129,14 +150,17 @@ def _note(path: str, name: str, frames: list[FrameType], *, is_written: bool) ->
     imports = [frame.f_code.co_filename for frame in top_levels if frame.f_globals.get("__name__") != "__main__"]
     readers = [_of_imports.setdefault(module, {}) for module in imports if _name_of(module, _roots())]
     is_loaded = bool(readers) or path.endswith(".py")
-    if (call := CALL.get()) is not None and (of_call := _files_of_call(call[1])) is not None:
-        readers.append(of_call)
+    of_call = None if (call := CALL.get()) is None else _reads_of_call(call[1])
+    if of_call is not None:
+        readers.append(of_call.files)
         if not is_loaded:
             _loaded.pop(path, None)
-    readers = [files for files in readers if (is_written if name in files else has_room_for(name, files))]
+    readers = [files for files in readers if name not in files or (is_written and files[name] != WRITTEN)]
     if readers and (digest := WRITTEN if is_written else file_digest(path)):
         for files in readers:
             files[name] = digest
+        if of_call is not None and readers[-1] is of_call.files:
+            of_call.unreported.append(name)
         if is_loaded and not is_written:
             _loaded[path] = digest
 
@@ -156,30 +180,32 @@ def _name_of(path: str, roots: tuple[str, ...]) -> str:
     return "" if any(part.startswith((".", "__pycache__")) for part in name.parts) else name.as_posix()
 
 
-def _files_of_call(run: Any) -> dict[str, str] | None:
+def _reads_of_call(run: Any) -> _BatchReads | None:
     """Return where the reads of an `Execution` are noted; None unless it is a function's call for a batch."""
     handler = run.work.handler
     batch = run.attempts[0].batch if run.attempts else 0
     if not batch or handler.startswith(MODEL):
         return None
     batches = _of_handlers.setdefault(handler, {})
-    if (files := batches.get(batch)) is None:
+    if (reads := batches.get(batch)) is None:
         known = sorted(batches)
-        files = batches.get(max(known, default=0), {}).copy()
+        files = batches[known[-1]].files.copy() if known else {}
         for module in (getattr(run.handler.function, "__module__", ""), handler.rpartition(":")[0]):
             files |= _of_imports.get(getattr(sys.modules.get(module), "__file__", None) or "", {})
         for earlier in known[:-_MAX_BATCHES]:
             batches.pop(earlier, None)
-        files = batches.setdefault(batch, _still_current(files))  # another thread may have been quicker
-    return files
+        reads = batches.setdefault(batch, _BatchReads(_in_memory(files)))  # another thread may have been quicker
+    return reads
 
 
-def _still_current(files: dict[str, str]) -> dict[str, str]:
+def _in_memory(files: dict[str, str]) -> dict[str, str]:
     """Return those of the files read so far that a function may still have in memory, and so not read again."""
-    for name in edited_files(files):
-        is_loaded = name.endswith(".py") or any(path in _loaded for path in paths_of(name))
-        if is_loaded and (digests := _digests_of(name)):
-            files[name] = digests[0]
-        else:
-            del files[name]
-    return files
+    loaded = {name: digest for name, digest in files.items() if _is_loaded(name)}
+    cached = dict(islice(((name, digest) for name, digest in files.items() if name not in loaded), _MAX_CACHED_FILES))
+    for name in edited_files(cached):
+        del cached[name]
+    return cached | loaded | {name: _digests_of(name)[0] for name in edited_files(loaded)}
+
+
+def _is_loaded(name: str) -> bool:
+    return name.endswith(".py") or any(path in _loaded for path in paths_of(name))

@@ -16,39 +16,23 @@ from wsaios.definitions.calls import check_integer
 from wsaios.kernel.batches.stored_text import (
     STORED_TEXTS,
     TEXT_BYTES_PER_REQUEST,
-    TEXTS_BY_WORK,
     TEXTS_PER_REQUEST,
     StoredText,
+    TextEntry,
+    text_link,
+    text_records,
 )
 from wsaios.kernel.errors import InvalidInput, UnknownRun
 from wsaios.kernel.ids import IdRange, decode, encode
 from wsaios.kernel.ports.ledger import RecordsByKey, RunsById
 from wsaios.kernel.storage.chunks import tenant_key
-from wsaios.kernel.storage.record import RecordChange
 from wsaios.kernel.tasks.task import Batch
 from wsaios.scheduler import requests
 from wsaios.scheduler.service.inspection.task_inputs import stored_columns
 from wsaios.scheduler.service.storage.async_reads import AsyncReads
 from wsaios.scheduler.service.storage.records import RecordService
 
-
-class _Entry(msgspec.Struct, frozen=True, array_like=True):
-    """A record's value.
-
-    Attributes:
-        work: The id of its batch or run.
-        stored: What was read from the document, without the text itself.
-        task: The task id of the batch's row that has the text, or 0.
-        input_name: The run's input that has the text, or empty.
-    """
-
-    work: str
-    stored: StoredText
-    task: int = 0
-    input_name: str = ""
-
-
-_decode: Final = msgspec.msgpack.Decoder(_Entry).decode
+_decode: Final = msgspec.msgpack.Decoder(TextEntry).decode
 
 
 class TextService:
@@ -61,7 +45,7 @@ class TextService:
     async def store(self, batch: Batch, texts: Sequence[StoredText]) -> None:
         """Remember texts until the batch is deleted. Raises `InvalidInput` for too many, or for a row that it lacks."""
         work = encode(batch.id, "batch")
-        entries = [_Entry(work, stored, _task_of(batch, stored.row) if stored.row else 0) for stored in texts]
+        entries = [TextEntry(work, stored, _task_of(batch, stored.row) if stored.row else 0) for stored in texts]
         await self._write(batch.tenant, entries)
 
     async def store_with_run(self, request: requests.StoreRunTexts) -> None:
@@ -70,17 +54,16 @@ class TextService:
         answer = await self._reads.asked(RunsById((request.run,)))
         if not answer.runs:
             raise UnknownRun(work)
-        entries = [_Entry(work, stored, input_name=request.input_name) for stored in request.texts]
+        entries = [TextEntry(work, stored, input_name=request.input_name) for stored in request.texts]
         await self._write(answer.runs[0].tenant, entries)
 
-    async def _write(self, tenant: str, entries: list[_Entry]) -> None:
+    async def _write(self, tenant: str, entries: list[TextEntry]) -> None:
         check_integer("texts", len(entries), 1, TEXTS_PER_REQUEST)
         by_key = {tenant_key(tenant, entry.stored.key): entry for entry in entries}
         replaced = await self._records.get(STORED_TEXTS, list(by_key))
-        changes = [_link(_decode(record.value).work, record.key, None) for record in replaced]
-        for key, entry in by_key.items():
-            value = msgspec.msgpack.encode(replace(entry, stored=replace(entry.stored, text="")))
-            changes += [RecordChange(STORED_TEXTS, key, value), _link(entry.work, key, b"")]
+        changes = [text_link(_decode(record.value).work, record.key, None) for record in replaced]
+        for entry in by_key.values():
+            changes += text_records(tenant, entry)
         await self._records.write(changes)
 
     async def find(self, tenant: str, keys: Sequence[str]) -> list[StoredText | None]:
@@ -116,7 +99,7 @@ async def find_texts(reads: AsyncReads, tenant: str, keys: Sequence[str]) -> lis
     return texts
 
 
-async def _cells_of_runs(reads: AsyncReads, entries: Mapping[str, _Entry]) -> dict[str, object]:
+async def _cells_of_runs(reads: AsyncReads, entries: Mapping[str, TextEntry]) -> dict[str, object]:
     """Return the cells that entries refer to in the inputs of runs. Inputs can be large, so one is read at a time."""
     by_input = defaultdict[tuple[str, str], dict[str, StoredText]](dict)
     for key, entry in entries.items():
@@ -130,11 +113,6 @@ async def _cells_of_runs(reads: AsyncReads, entries: Mapping[str, _Entry]) -> di
             for key, stored in texts.items():
                 cells[key] = rows[stored.row - 1][stored.column]
     return cells
-
-
-def _link(work: str, key: str, value: bytes | None) -> RecordChange:
-    """Return the record that ties a text to its batch or run, for pruning. A `value` of None deletes it."""
-    return RecordChange(TEXTS_BY_WORK, f"{work}/{key}", value)
 
 
 def _task_of(batch: Batch, row: int) -> int:
