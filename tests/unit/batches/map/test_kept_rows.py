@@ -50,6 +50,21 @@ def test_equal_rows_match_by_count_and_fresh_runs_all():
     assert called_for("abe", "return text", reuse=False) == "abe"
 
 
+async def test_a_failed_row_is_not_kept_and_its_retry_takes_the_result_of_a_later_call(capsys):
+    def handler(text):
+        calls.append(text)
+        if calls == ["a"]:
+            raise wsaios.GiveUp("not now")
+
+    calls = []
+    async with wsaios.Scheduler() as scheduler:
+        for texts, options in [("ab", {}), ("abc", {}), ("ab", {"retry_failed": True})]:
+            await scheduler.map([{"text": text} for text in texts], handler=handler, running=1, **options)
+
+    assert calls == ["a", "b", "a", "c"]
+    assert "reusing 1 row, running 2 rows" in capsys.readouterr().err
+
+
 def test_kept_rows_pass_on_the_files_that_they_depend_on():
     body = "return Path('prompt.txt').read_text()"
     write("prompt.txt", "old")

@@ -25,13 +25,18 @@ def content_of(value: object) -> object:
     return None if read is None else read(value)
 
 
+def is_of_library(value: object, module: str, name: str) -> bool:
+    """Return whether a value is an instance of a library's class, without importing that library."""
+    return issubclass(type(value), getattr(sys.modules.get(module), name, ()))
+
+
 def _reader(value: object) -> Callable[[Any], object] | None:
     if issubclass(type(value), deque):
         return list
     if issubclass(type(value), Template):
         return lambda template: template.template
     for module, name, read in _READERS:
-        if issubclass(type(value), getattr(sys.modules.get(module), name, ())):
+        if is_of_library(value, module, name):
             return read
     return None
 

@@ -13,7 +13,7 @@ from random import Random
 from types import CodeType, FunctionType, ModuleType, SimpleNamespace
 from typing import Any, Final
 
-from wsaios.engines.invoke.code.data_content import sample_of
+from wsaios.engines.invoke.code.data_content import is_of_library, sample_of
 
 _before_use: Final[dict[tuple[int, str], str]] = {}
 """By an object's id and the digest with which a function has left it, the digest that it had before."""
@@ -69,9 +69,9 @@ class _StatePickler(pickle.Pickler):
             state = (obj.__name__,)
         elif isinstance(obj, weakref.ref | Random) or type(obj).__module__.startswith("numpy.random"):
             state = ()
-        elif isinstance(obj, getattr(sys.modules.get("torch"), "Tensor", ())):
+        elif is_of_library(obj, "torch", "Tensor"):
             state = (obj.detach().flatten()[sample_of(obj.shape)].cpu().double().numpy(),)
-        elif isinstance(obj, getattr(sys.modules.get("numpy"), "ndarray", ())) and obj.dtype.names:
+        elif is_of_library(obj, "numpy", "ndarray") and obj.dtype.names:
             state = tuple(obj[name] for name in obj.dtype.names)  # the bytes between the fields are arbitrary
         else:
             return NotImplemented
