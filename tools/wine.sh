@@ -54,6 +54,8 @@ if [ "$(cat "$folder/.place" 2>/dev/null)" != "$folder $version" ]; then
     wait $wine_setup || skip "Wine does not start; see $folder/wine.log"
     # This module aborts in Wine's propsys.dll. Python's `platform` module does without it.
     rm -f "$folder/python/DLLs/_wmi.pyd"
+    # Wine 8 lacks CopyFile2, with which pip moves a file to another file system. `shutil` does without it.
+    echo 'import _winapi; del _winapi.CopyFile2' >"$folder/python/Lib/site-packages/wine.pth"
     # Extensions written in Rust import ProcessPrng from a library that Wine 8 lacks. This one forwards the call.
     library=$folder/prefix/drive_c/windows/system32/bcryptprimitives.dll
     if [ ! -e "$library" ]; then
