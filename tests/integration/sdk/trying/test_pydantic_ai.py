@@ -7,6 +7,7 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 
 from tests.integration.sdk.chats.shop import say
+from tests.polling import TIMEOUT_S, eventually
 from wsaios.sdk import pydantic_ai
 
 pytestmark = pytest.mark.slow
@@ -136,3 +137,19 @@ def test_regenerated_turn_runs_a_read_only_tool_again_and_no_other(app, service)
     app.code = agent_with(tools=[Tool(search, metadata={"read_only": True}), pay])
     app.run(month)
     assert (app.row(where={"vote": -1}).outcome, app.effects) == ("same", [])
+
+
+def test_regenerated_turn_does_not_ask_again_for_an_approved_call(app):
+    async def pay(what: str) -> str:
+        return app.effect(what)
+
+    async def month(scheduler):
+        chat = scheduler.chat("reply", "T-1")
+        task = await chat.send('pay {"what": "5"}')
+        (turn,) = await eventually(chat.turns, lambda turns: turns[0].calls)
+        await chat.approve(turn.calls[0])
+        await task.result(TIMEOUT_S)
+        assert (await say(chat, "", replace=turn), app.effects) == ("did 5", ["5"])
+
+    app.code = agent_with(tools=[Tool(pay, requires_approval=True)])
+    app.run(month)
