@@ -7,8 +7,8 @@ from pydantic_ai import Agent, Tool
 from pydantic_ai.models.test import TestModel
 
 from tests.integration.sdk.chats.shop import say
-from tests.polling import eventually
-from wsaios import Context, Scheduler
+from tests.polling import TIMEOUT_S, eventually
+from wsaios import Client, Context, Scheduler
 from wsaios.clients import durable, step
 from wsaios.sdk import pydantic_ai
 
@@ -75,3 +75,15 @@ async def test_sleep_waits(tmp_path):
         task = await scheduler.submit("slow")
         status = await eventually(task.status, lambda status: status.due_at or status.ended_at)
         assert status.due_at > status.accepted_at + timedelta(hours=23)
+
+
+async def test_coroutine_handler_may_read_another_ledger_through_a_blocking_client(tmp_path):
+    async def count() -> int:
+        with Client(str(tmp_path / "other.db")) as client:
+            return len(client.chats())
+
+    async with Scheduler(str(tmp_path / "other.db")):
+        pass
+    async with Scheduler(str(tmp_path / "work.db")) as scheduler:
+        scheduler.add_handler("count", count, max_attempts=1)
+        assert await (await scheduler.submit("count")).result(TIMEOUT_S) == 0
