@@ -17,12 +17,18 @@ _CLAUDES_THINKING: Final = "thinking_blocks:"
 
 
 class Answer(NamedTuple):
-    """An answer. `native` is the reasoning that its model wants back with the calls."""
+    """An answer, which is the first choice of a response.
+
+    Attributes:
+        native: The reasoning that its model wants back with the calls.
+        other_calls: Those of the other choices.
+    """
 
     text: str
     reasoning: str
     calls: list[AskedCall]
     native: Item
+    other_calls: tuple[AskedCall, ...] = ()
 
 
 class _Call(msgspec.Struct):
@@ -75,7 +81,8 @@ def read_answer(result: bytes) -> Answer:
     if decoded.object == "response":
         return _from_output(decoded.output or [])
     if decoded.choices:
-        return _from_message(decoded.choices[0].message or _Message())
+        first, *others = (_from_message(choice.message or _Message()) for choice in decoded.choices)
+        return first._replace(other_calls=tuple(call for other in others for call in other.calls))
     return _from_message(decoded) if decoded.role == "assistant" else empty
 
 

@@ -12,6 +12,7 @@ from tests.integration.sdk.agents.helpers import async_client, user
 from tests.integration.sdk.chats.shop import say
 from tests.polling import TIMEOUT_S, eventually
 from wsaios.clients import durable, step
+from wsaios.engines.invoke.durable.turn.tried_turn import TriedTurn
 from wsaios.engines.invoke.trying import Recording, Try
 from wsaios.kernel.errors import InvalidInput, TaskFailed
 from wsaios.kernel.ports.engine import Attempt, Work
@@ -318,6 +319,16 @@ def test_request_with_the_providers_tools_is_not_sent(app, service, code, kind):
 def test_tool_without_a_type_is_a_function_as_in_anthropics_api():
     request = {"body": {"tools": [{"name": "mail"}, MCP]}}
     assert Try(frozenset(), fresh_reads=False).provider_tools("model/chat", request) == ["mcp"]
+
+
+async def test_unmarked_tool_in_a_later_choice_is_withheld():
+    call = {"id": "call_1", "type": "function", "function": {"name": "never_marked"}}
+    choices = [{"message": {"content": "Done."}}, {"message": {"tool_calls": [call]}}]
+    recording = Recording("chat", "default", "answer", equal_call=lambda *_: None, steps={})
+    turn = TriedTurn(Try(frozenset(), fresh_reads=False), recording, lambda _: asyncio.sleep(0))
+    with pytest.raises(asyncio.CancelledError):
+        await turn.check_answer(json.dumps({"choices": choices}).encode())
+    assert list(recording.withheld) == ["would call the unmarked never_marked()"]
 
 
 def test_such_a_request_is_not_sent_as_a_submitted_task_either(app, service):

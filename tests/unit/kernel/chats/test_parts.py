@@ -195,7 +195,7 @@ def test_claudes_thinking_is_readable_but_never_goes_back():
     ],
 )
 def test_a_result_of_another_form_reads_as_empty(result):
-    assert read_answer(result.encode()) == ("", "", [], {})
+    assert read_answer(result.encode()) == ("", "", [], {}, ())
 
 
 def test_a_call_without_a_digest_is_compared_by_what_the_model_asked_for():
