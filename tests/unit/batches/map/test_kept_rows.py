@@ -236,6 +236,71 @@ def test_an_object_without_lasting_state_changes_nothing(monkeypatch, module, ca
     assert run("ab") == "b"
 
 
+def test_a_new_login_changes_nothing():
+    def run(texts):
+        session = pytest.importorskip("requests").Session()
+        session.cookies.set("login", texts)
+        return called_for(texts, "return bool(session)", {"session": session})
+
+    run("a")
+
+    assert run("ab") == "b"
+
+
+@pytest.mark.slow
+def test_a_model_that_is_fitted_again_counts_by_what_it_has_learnt():
+    feature_extraction = pytest.importorskip("sklearn.feature_extraction.text")
+    fitted = [feature_extraction.CountVectorizer(stop_words=["the"]).fit([text]) for text in ("cat", "cat", "dog")]
+    body = "return model.transform([text]).nnz"
+    called_for("a", body, {"model": fitted[0]})
+
+    assert called_for("ab", body, {"model": fitted[1]}) == "b"
+    with pytest.raises(InvalidInput, match="the state of the CountVectorizer"):
+        called_for("ab", body, {"model": fitted[2]})
+
+
+MODELS = """
+import pydantic
+type Names = list[str]
+class Item(pydantic.BaseModel):
+    names: Names = pydantic.Field(default=[], description=DESCRIPTION)
+ITEMS = pydantic.TypeAdapter(list[Item])
+"""
+
+
+def models(description, header=""):
+    module = sys.modules["kept_cell"] = ModuleType("kept_cell")
+    module.DESCRIPTION = description
+    exec(header + MODELS, vars(module))  # noqa: S102
+    return vars(module)
+
+
+@pytest.mark.parametrize("body", ["item = Item(); item.names = [text]", "return ITEMS.validate_json('[]')"])
+def test_a_pydantic_model_that_is_defined_again_changes_nothing(body):
+    first = models("old")
+    called_for("a", body, first)
+
+    assert called_for("ab", body, first) == "b"
+    assert called_for("abc", body, models("old", "# on another line\n")) == "c"
+
+
+@pytest.mark.parametrize("header", ["", "from __future__ import annotations"])
+def test_the_fields_of_a_pydantic_model_count(header):
+    body = "return Item.model_json_schema()"
+    called_for("a", body, models("old", header))
+
+    assert called_for("a", body, models("old", header)) == ""
+    assert called_for("a", body, models("new", header)) == "a"
+
+
+def test_reading_the_state_of_an_object_changes_no_class():
+    module = sys.modules["kept_cell"] = ModuleType("kept_cell")
+    exec("import collections\nclass Step:\n    size: int\nSTEPS = collections.UserList([Step()])", vars(module))  # noqa: S102
+    called_for("a", "return isinstance(STEPS[0], Step)", vars(module))
+
+    assert called_for("ab", "return isinstance(STEPS[0], Step)", vars(module)) == "b"
+
+
 def test_what_the_function_does_to_an_object_changes_nothing():
     names = {"log": importlib.import_module("io").StringIO()}
     called_for("a", "return log.write(text)", names)

@@ -9,7 +9,7 @@ import sys
 import types
 from argparse import Namespace
 from collections import ChainMap, UserDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -21,6 +21,7 @@ from types import BuiltinMethodType, CodeType, FunctionType, MappingProxyType, M
 from typing import Any, Final
 from uuid import UUID
 
+from wsaios.engines.invoke.code.addresses import Addresses
 from wsaios.engines.invoke.code.closures import closure_of
 from wsaios.engines.invoke.code.data_content import MAX_ITEMS, content_of, is_data
 from wsaios.engines.invoke.code.project_imports import project_file
@@ -52,6 +53,7 @@ _MUTATORS: Final = frozenset(
     {"add", "append", "clear", "discard", "extend", "insert", "pop", "popitem", "remove", "setdefault", "update"}
     | {"appendleft", "popleft"}
 )
+_MODEL_PARTS: Final = ("__pydantic_core_schema__", "__pydantic_fields__", "__doc__", "__private_attributes__")
 _MAX_DEPTH: Final = 20
 
 
@@ -87,7 +89,7 @@ def named_modules(function: object) -> set[str]:
 
 
 class _Walk:
-    def __init__(self, module: str | None, also_enters: Callable[[str], object] = lambda _: None) -> None:
+    def __init__(self, module: str | None, also_enters: Callable[[str], object] | None = None) -> None:
         self._module = module
         self._also_enters = also_enters
         self._rebound: set[str] = set()
@@ -110,10 +112,14 @@ class _Walk:
             self.objects = []
             self.seen = set()
             self.visit(function)
-        return hashlib.sha256(repr(self.parts).encode(errors="backslashreplace")).hexdigest()
+        text = Addresses().removed_from(repr(self.parts))
+        return hashlib.sha256(text.encode(errors="backslashreplace")).hexdigest()
 
     def _enters(self, module: object) -> bool:
-        return module == self._module or (isinstance(module, str) and bool(self._also_enters(module)))
+        return module == self._module or self._is_in_project(module)
+
+    def _is_in_project(self, module: object) -> bool:
+        return self._also_enters is not None and isinstance(module, str) and bool(self._also_enters(module))
 
     def visit(self, value: Any, depth: int = 0) -> None:
         if value is None or isinstance(value, _SCALARS):
@@ -162,14 +168,15 @@ class _Walk:
                     for name, attribute in vars(value).items()
                     if name[0] != "_" or inspect.isfunction(attribute)
                 }
-                self._named(own, deeper)
+                # `code_digest` names stored batches, so only the project's digest can cover more of a class.
+                self._named(own if self._also_enters is None else own | _model_parts(vars(value)), deeper)
         else:
             self._instance(value, deeper)
 
     def _instance(self, value: Any, depth: int) -> None:
         self.visit(type(value), depth)
         if isinstance(value, ModuleType):
-            if self._also_enters(value.__name__):
+            if self._is_in_project(value.__name__):
                 self._named({name: vars(value)[name] for name in sorted(self.names & vars(value).keys())}, depth)
         elif is_data(value):
             if id(value) not in self._contents:
@@ -187,6 +194,10 @@ class _Walk:
         positional = code.co_varnames[: code.co_argcount]
         named.update(zip(reversed(positional), reversed(function.__defaults__ or ()), strict=False))
         named.update(closure_of(function))
+        # Annotations capture all of their class's namespace, where pydantic has caches too.
+        if model_parts := _model_parts(named.get("__classdict__", {})):
+            del named["__classdict__"]
+            named.update(model_parts)
         for nested_code in _codes(code):
             instructions = list(dis.get_instructions(nested_code))
             self._note_changes(nested_code, instructions)
@@ -214,6 +225,11 @@ class _Walk:
             if name not in self._rebound and not is_written:
                 self.parts.append(name)
                 self.visit(value, depth)
+
+
+def _model_parts(namespace: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the private attributes that define a pydantic model; none for another class."""
+    return {name: namespace.get(name) for name in _MODEL_PARTS} if "__pydantic_core_schema__" in namespace else {}
 
 
 def _imported(value: Any) -> Any:
