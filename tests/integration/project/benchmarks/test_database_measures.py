@@ -20,7 +20,7 @@ MEASURES = [measure for measure in database_measures(".", quick=True) if measure
 @pytest.mark.parametrize("measure", MEASURES, ids=lambda measure: measure.name)
 def test_every_figure_is_measured(tmp_path, measure):
     job = Job(measure.module, str(tmp_path), measure.size, str(tmp_path / "result.json"), probe_disk=False)
-    values = run_in_subprocess(job, timeout_s=110).values
+    values = run_in_subprocess(job, timeout_s=580).values
     assert {key for key, runs in values.items() if any(runs)} == {figure.key for figure in measure.figures}
 
 

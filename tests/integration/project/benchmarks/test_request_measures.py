@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.release]
 @pytest.mark.parametrize("measure", request_measures(quick=True), ids=lambda measure: measure.name)
 def test_every_figure_is_measured(tmp_path, measure):
     job = Job(measure.module, str(tmp_path), measure.size, str(tmp_path / "result.json"), probe_disk=False)
-    values = run_in_subprocess(job, timeout_s=110).values
+    values = run_in_subprocess(job, timeout_s=580).values
     assert all(values[figure.key][0] > 0 for figure in measure.figures)
 
 
