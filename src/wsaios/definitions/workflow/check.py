@@ -11,6 +11,7 @@ from wsaios.definitions.workflow.definition import Definition, canonical, versio
 from wsaios.definitions.workflow.finding import Finding, Findings, Path, TextSpan
 from wsaios.definitions.workflow.formats.json_text import locate_json, read_json
 from wsaios.definitions.workflow.formats.yaml_text import locate_yaml, read_yaml
+from wsaios.definitions.workflow.pause import gc_paused
 from wsaios.definitions.workflow.plan import WorkflowPlan
 from wsaios.definitions.workflow.rules import check_rules
 from wsaios.definitions.workflow.shape import TooDeep, check_shape
@@ -18,7 +19,6 @@ from wsaios.kernel.codec.encodings import encoding_fault, encoding_of
 from wsaios.kernel.errors import InputError, InvalidDefinition
 from wsaios.kernel.expression import Expressions
 from wsaios.kernel.flaw import Flaw
-from wsaios.kernel.gc_pause import gc_paused
 
 Format = Literal["json", "yaml"]
 MAX_BYTES: Final = 128 << 20
@@ -66,7 +66,7 @@ def check_text(
     """
     findings = Findings()
     text = _decoded(data, findings)
-    with gc_paused():
+    with gc_paused(len(data)):
         read = read_json if form == "json" else read_yaml
         value = None if findings else read(text, findings)
         plan = None if value is None and findings else check_value(value, findings, language, handlers, find)

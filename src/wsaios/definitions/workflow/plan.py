@@ -7,7 +7,7 @@ import msgspec
 
 from wsaios.definitions.workflow.definition import Definition, Step, version_of
 from wsaios.definitions.workflow.order import children_of, ordered
-from wsaios.kernel.gc_pause import gc_paused
+from wsaios.definitions.workflow.pause import gc_paused
 from wsaios.kernel.graphs import reachable
 
 _DECODER: Final = msgspec.json.Decoder(Definition)
@@ -62,7 +62,7 @@ class WorkflowPlan(msgspec.Struct, frozen=True):
 
 def plan_of(content: bytes) -> WorkflowPlan:
     """Build the plan from canonical JSON that was already validated, such as a ledger's. This needs no extras."""
-    with gc_paused():
+    with gc_paused(len(content)):
         definition = _DECODER.decode(content)
         index = {step.id: number for number, step in enumerate(definition.steps)}
         parents = [[index[name] for name in step.depends_on] for step in definition.steps]
