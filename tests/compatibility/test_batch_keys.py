@@ -11,6 +11,10 @@ RELEASED = json.loads(RECORDED.read_text(encoding="utf-8"))
 # A chain of functions now stores its rows, so that a later batch can keep its results. No key depends on that.
 for chain in ("handler, then", "handler, then with a queue"):
     RELEASED["batch run"][chain]["definition"]["store_columns"] = True
+# A call of `map` now also records what its function uses in other modules. No key depends on that either.
+RELEASED["map"]["function"]["revisions"]["the modules used by measure-a61ebafa6e1c"] = (
+    "values:a61ebafa6e1cdcf70d5a9d5ffde12208"
+)
 
 
 @pytest.fixture(scope="module", autouse=True)
